@@ -12,6 +12,7 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/flow"
 )
 
 // buryBatch is how many dead letters one turn publishes, and buryBytes about how many bytes of them; upkeep goes on with
@@ -88,7 +89,7 @@ func (g *burial) pop() (d deadItem) {
 func (t *turn) burySome(g *burial, limit int) {
 	// A drop costs about as much as the enqueue that caused it, so a turn can afford all of its own.
 	// Leaving them to upkeep would let a wide fanout into full queues build an unbounded backlog.
-	drops, enqueues := 4*turnBudget, t.enqueues+turnBudget
+	drops, enqueues := 4*flow.TurnBudget, t.enqueues+flow.TurnBudget
 	for bytes := int64(0); limit > 0 && drops > 0 && bytes < buryBytes && t.enqueues < enqueues && !g.done(); drops-- {
 		d := g.pop()
 		if d.lettered() {
@@ -297,7 +298,7 @@ func (t *turn) addDead(d deadItem) {
 
 // recycleDeadList takes a list whose items have all been popped, which zeroes them.
 func recycleDeadList(list []deadItem) {
-	if len(list) > longDeadList && cap(list) <= 4*turnBudget {
+	if len(list) > longDeadList && cap(list) <= 4*flow.TurnBudget {
 		deadLists.Put(new(list[:0]))
 	}
 }

@@ -17,7 +17,7 @@ type TopicChange struct {
 }
 
 func (c *Conn) planTopicChange(refusal *Error, streams int, apply func(*Conn) *Error) *TopicChange {
-	c.charge(streams)
+	c.pace.Charge(streams)
 	if refusal != nil {
 		return &TopicChange{client: c, err: refusal}
 	}
@@ -91,7 +91,7 @@ func (t *TopicChange) Finish() *Error {
 	for range t.streams {
 		c.costly()
 	}
-	c.paced.began = c.paced.began.Add(-t.took)
+	c.pace.AdjustTime(t.took)
 	c.promiseAll()
 	return t.err
 }

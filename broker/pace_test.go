@@ -36,7 +36,7 @@ func (c *client) flow() {
 
 // parts is how long a connection rests that worked for so long, when n ask.
 func parts(took time.Duration, n int) time.Duration {
-	return took * paceShare * time.Duration(n) / time.Duration(runtime.GOMAXPROCS(0))
+	return took * flow.CPUShares * time.Duration(n) / time.Duration(runtime.GOMAXPROCS(0))
 }
 
 // While messages flow, a connection that asks for other things than messages gets its part of the time and not
@@ -69,7 +69,7 @@ func TestOtherVerbsRestWhileMessagesFlow(t *testing.T) {
 				<-time.After(time.Millisecond)
 				synctest.Wait()
 			}
-			got, want := time.Since(before), 40*time.Millisecond+parts(40*time.Millisecond, n+1)-operationBurst
+			got, want := time.Since(before), 40*time.Millisecond+parts(40*time.Millisecond, n+1)-flow.OperationBurst
 			if got < want || got > want+5*time.Millisecond {
 				t.Errorf("connection %d rests for %s, want %s", n, got, want)
 			}
@@ -86,7 +86,7 @@ func TestOtherVerbsComeInSlices(t *testing.T) {
 		c, sender := connect(t, b), connect(t, b)
 		c.end()
 		sender.end()
-		for _, slice := range []int{paceRest, paceSlice} {
+		for _, slice := range []int{flow.IdleOperations, flow.BusyOperations} {
 			for i := range slice {
 				if c.Rests() {
 					t.Fatalf("the turn is over after %d", i)
@@ -116,7 +116,7 @@ func TestMessagesPayForOtherVerbs(t *testing.T) {
 		for range 10 {
 			c.flow()
 			sender.flow()
-			if c.declares(paceCredit, time.Second) {
+			if c.declares(flow.ExemptionsPerMessage, time.Second) {
 				t.Fatal("a connection waits that sends messages")
 			}
 		}
@@ -124,7 +124,7 @@ func TestMessagesPayForOtherVerbs(t *testing.T) {
 		if !c.declares(1, time.Second) {
 			t.Error("the messages paid for more than they should")
 		}
-		if c.Close(); c.paced.timer.Stop() {
+		if c.Close(); b.cpu.Throttled() != 0 {
 			t.Error("a timer is left of a closed connection")
 		}
 	})
@@ -151,7 +151,7 @@ func TestArrivalsRestWhileMessagesFlow(t *testing.T) {
 			}
 			return n
 		}
-		want := int((10*time.Second + loginBurst) / parts(acceptCost+loginCost, 1))
+		want := int((10*time.Second + flow.LoginBurst) / parts(flow.AcceptCost+flow.LoginCost, 1))
 		if n := flood(); n < want*9/10 || n > want*11/10 {
 			t.Errorf("%d logins in ten seconds, want %d", n, want)
 		}
@@ -187,7 +187,7 @@ func TestHandshakesRestWhileMessagesFlow(t *testing.T) {
 			b.Handshake(took)
 			<-time.After(b.Handshake(0))
 		}
-		want := int((10*time.Second + loginBurst) * paceShakes / parts(took, 1))
+		want := int((10*time.Second + flow.LoginBurst) * flow.HandshakeShares / parts(took, 1))
 		if n < want*9/10 || n > want*11/10 {
 			t.Errorf("%d handshakes in ten seconds, want %d", n, want)
 		}

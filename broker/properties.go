@@ -96,7 +96,7 @@ func (ch *Channel) annotate(tag uint64, annotations []byte, limit int) *Error {
 	a := m.Attributes
 	a.HasHeaders = true
 	annotated := copyWith(m, a, props)
-	ch.conn.charge(len(annotated.Bytes()) / bytesPerUnit)
+	ch.conn.pace.Charge(len(annotated.Bytes()) / bytesPerUnit)
 
 	ch.peer.Lock()
 	defer ch.peer.Unlock()

@@ -113,7 +113,7 @@ func TestChannelsOpenedAndClosedLeaveNothing(t *testing.T) {
 	if n.Channels != 1 || n.Consumers != 0 || n.Unacked != 0 || n.Ready != 1000 || len(c.channels) != 1 || len(c.active) != 0 || len(c.consumers) != 0 {
 		t.Fatalf("left: %+v, %d channels, %d active, %d consumers", n, len(c.channels), len(c.active), len(c.consumers))
 	}
-	if n := len(c.begin().doomed) + len(c.begin().dead) + len(b.timers.items); n != 0 {
+	if n := len(c.begin().doomed) + len(c.begin().dead) + b.timers.schedule.Len(); n != 0 {
 		t.Errorf("%d timers and leftovers", n)
 	}
 	if _, e := c.PurgeQueue("q"); e != nil {

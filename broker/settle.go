@@ -234,8 +234,8 @@ func (ch *Channel) finish(now int) {
 		ch.settledAt.Store(t.mono)
 	}
 	c.account.Acked()
-	c.carried(len(s.list), t.mono)
-	c.charge(len(s.list) + len(s.whole)*settleNow)
+	c.pace.CountMessages(len(s.list), t.mono)
+	c.pace.Charge(len(s.list) + len(s.whole)*settleNow)
 	ch.applySettlements(t, s, now)
 }
 
@@ -390,7 +390,7 @@ func (ch *Channel) SettleUpTo(tag uint64, verb Verb, requeue bool) *Error {
 		}
 	}
 	ch.peer.Unlock()
-	ch.conn.charge(last / 8)
+	ch.conn.pace.Charge(last / 8)
 	earlier := ch.ops
 	ch.ops = kept(ch.ops)
 	for i := 0; i < len(earlier) && !sole; i++ { // addOp never writes ahead of i

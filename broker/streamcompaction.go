@@ -31,7 +31,7 @@ func (b *Broker) spendOnCompaction(bytes int64) bool {
 	if b.spendDisk(bytes, compactionOverdraft) {
 		return true
 	}
-	b.disk.signal() // the last sample may precede the removal of replaced files
+	b.disk.Signal() // the last sample may precede the removal of replaced files
 	return false
 }
 

@@ -63,7 +63,7 @@ func (u *upkeep) start() {
 	u.running.Go(u.run)
 	u.running.Go(u.lookOut)
 	u.running.Go(func() { u.b.pager.run(u.quit) })
-	u.running.Go(func() { u.b.disk.run(u.quit) })
+	u.running.Go(func() { u.b.disk.Run(u.quit) })
 }
 
 // stop ends the goroutines when no backlog is left and waits for them: what was purged does not come
@@ -71,7 +71,7 @@ func (u *upkeep) start() {
 func (u *upkeep) stop() {
 	close(u.quit)
 	u.running.Wait()
-	u.b.disk.close()
+	u.b.disk.Close()
 }
 
 func (u *upkeep) signal() {

@@ -1,4 +1,4 @@
-// Package flow decides how much memory and disk space clients may use and which of them must wait.
+// Package flow decides how much memory, disk space and CPU time clients may use, and which must wait.
 //
 // The server samples resident memory and free disk space. Plan turns each sample into a Grant, and
 // the Budget hands that out until the next sample. Every connection spends through an Account:
@@ -9,10 +9,15 @@
 //     acks that would end the alarm can be queued behind its publishes.
 //   - Caps: incomplete input and declared objects cannot be paged, so each has a share of the limit.
 //
-// Disk space has a credit of its own, which writers reserve in advance; see DiskCredit.
+// Disk space has a credit of its own, which writers reserve in advance; see DiskCredit. A write
+// without credit waits at the DiskGate.
 //
-// No method blocks. Budget is safe for concurrent use, except that alarms and grants must come from
-// one goroutine at a time. An Account belongs to its connection's reader unless noted otherwise.
+// A Pace bounds the work of each turn of a connection. While messages flow, it also throttles the
+// connection's control operations to a share of the CPU.
+//
+// Only DiskGate.Run blocks. Budget is safe for concurrent use, except that alarms and grants must
+// come from one goroutine at a time. An Account belongs to its connection's reader unless noted
+// otherwise.
 package flow
 
 import (

@@ -62,7 +62,7 @@ var arrows = map[string][]string{
 	"broker/definitions":            {"internal/dataformat", "internal/linkdef", "broker", "internal/jsonobject", "mgmt/api", "broker/auth", "broker/policy", "broker/queue", "frames/table", "internal/vfs", "route"},
 	"route":                         {"internal/dedup", "frames/table", "internal/phash2", "internal/prefetch"},
 	"journal":                       {"internal/monotonic", "internal/vfs", "pool", "internal/prefetch", "internal/procs"},
-	"internal/flow":                 {},
+	"internal/flow":                 {"internal/procs"},
 	"broker/dedup":                  {"frames/table", "internal/dedup"},
 	"broker/internal/uvarint":       {},
 	"broker/internal/headers":       {"broker/message", "broker/policy", "frames/table"},
@@ -101,6 +101,7 @@ var arrows = map[string][]string{
 	},
 	"broker/internal/unacked":    {"broker/queue"},
 	"broker/internal/queuestate": {"broker/internal/store", "broker/queue"},
+	"broker/internal/timers":     {},
 	"broker": {
 		"broker/internal/transcode", "broker/internal/compact", "broker/internal/streams", "broker/internal/topics",
 		"internal/monotonic", "internal/dataformat",
@@ -117,6 +118,7 @@ var arrows = map[string][]string{
 		"broker/internal/catalog",
 		"broker/internal/unacked",
 		"broker/internal/queuestate",
+		"broker/internal/timers",
 	},
 
 	// Bytes in, broker calls, bytes out; and sockets, which know no protocol.

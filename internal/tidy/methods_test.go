@@ -11,8 +11,8 @@ type methodCount struct{ all, exported int }
 // brokerMethods has the number of methods that package broker declares on its central types. These
 // types point at each other, so each method can reach all state and needs a whole broker to test.
 var brokerMethods = map[string]methodCount{
-	"Broker":  {all: 207, exported: 123},
-	"Conn":    {all: 176, exported: 100},
+	"Broker":  {all: 206, exported: 123},
+	"Conn":    {all: 167, exported: 100},
 	"Channel": {all: 138, exported: 55},
 	"Queue":   {all: 141, exported: 34},
 }

@@ -1,0 +1,139 @@
+package flow
+
+import (
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// diskRetry is the interval between samples while a write waits.
+	diskRetry = 50 * time.Millisecond
+	// maxUnownedBytes limits the memory of waiting messages that have no connection to block.
+	maxUnownedBytes = 32 << 20
+)
+
+// DiskWrite is a write that waits for disk credit. The gate calls it without a lock.
+type DiskWrite interface {
+	// Account returns the writer's account, or nil if the broker itself writes.
+	Account() *Account
+	// Resume continues the write if it fits now, and reports whether it did.
+	Resume() bool
+	// Announce tells the client that it is blocked. It follows each sample that leaves the write
+	// waiting.
+	Announce()
+	// Unowned reports whether the write keeps waiting without a connection, and its bytes in memory.
+	Unowned() (keep bool, size int)
+	// Drop abandons the write.
+	Drop()
+}
+
+// DiskGate requests samples of the disk space, and resumes the writes that wait for it. Each write is
+// either resumed or dropped, once. A write that does not fit delays only the later writes of its own
+// connection.
+type DiskGate struct {
+	sample    func()
+	onDropped func(count int)
+	wake      chan struct{} // holds one token
+
+	mu      sync.Mutex  // a leaf
+	arrived []DiskWrite // guarded by mu
+
+	waiting []DiskWrite // oldest first; owned by Run
+}
+
+// NewDiskGate returns a gate that calls sample to renew the DiskCredit. onDropped reports writes
+// without a connection that have exceeded their memory limit.
+func NewDiskGate(sample func(), onDropped func(count int)) *DiskGate {
+	return &DiskGate{sample: sample, onDropped: onDropped, wake: make(chan struct{}, 1)}
+}
+
+// Signal requests a sample. Any goroutine may call it.
+func (g *DiskGate) Signal() {
+	select {
+	case g.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Enqueue adds a waiting write. Any goroutine may call it.
+func (g *DiskGate) Enqueue(w DiskWrite) {
+	g.mu.Lock()
+	g.arrived = append(g.arrived, w)
+	g.mu.Unlock()
+	g.Signal()
+}
+
+// Run serves the gate until quit is closed.
+func (g *DiskGate) Run(quit <-chan struct{}) {
+	for {
+		wake := g.wake
+		var retry <-chan time.Time
+		if len(g.waiting) > 0 {
+			wake = nil
+			retry = time.After(diskRetry)
+		}
+		select {
+		case <-quit:
+			return
+		case <-wake:
+		case <-retry:
+		}
+		g.takeArrived() // before the sample, so that an old sample blocks no client
+		g.sample()
+		g.serve()
+	}
+}
+
+// Close drops the waiting writes, of which none was confirmed. Run and all writers must have ended.
+func (g *DiskGate) Close() {
+	g.takeArrived()
+	for _, w := range g.waiting {
+		w.Drop()
+	}
+	g.waiting = nil
+}
+
+func (g *DiskGate) takeArrived() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.waiting = append(g.waiting, g.arrived...)
+	g.arrived = nil
+}
+
+// serve resumes the writes that fit, and tells the other clients that they are blocked.
+func (g *DiskGate) serve() {
+	if len(g.waiting) == 0 {
+		return
+	}
+	blocked := map[*Account]bool{}
+	var unownedBytes, dropped int
+	g.waiting = slices.DeleteFunc(g.waiting, func(w DiskWrite) bool {
+		account := w.Account()
+		owned := account != nil && !account.Closed()
+		keep, size := w.Unowned()
+		if !owned && !keep {
+			w.Drop()
+			return true
+		}
+		resumed := !blocked[account] && w.Resume()
+		if resumed {
+			return true
+		}
+		blocked[account] = account != nil
+		switch {
+		case owned:
+			w.Announce()
+		case unownedBytes+size > maxUnownedBytes:
+			dropped++
+			w.Drop()
+			return true
+		default:
+			unownedBytes += size
+		}
+		return false
+	})
+	if dropped > 0 {
+		g.onDropped(dropped)
+	}
+}
