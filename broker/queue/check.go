@@ -200,6 +200,9 @@ func (d *delays) check(nextSeq uint64) error {
 	for i := range d.incoming {
 		look(&d.incoming[i])
 	}
+	for _, b := range slices.Concat(d.runs...) {
+		ordered(b.unpack(nil))
+	}
 	all := slices.Clone(d.front)
 	for _, b := range d.blocks {
 		at := len(all)

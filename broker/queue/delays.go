@@ -31,7 +31,8 @@ type delays struct {
 	room   []Entry
 	blocks []*dueBlock
 
-	incoming []Entry // restored, in no block yet (see restored)
+	incoming []Entry       // restored, in no block yet (see restored)
+	runs     [][]*dueBlock // restored and sorted in batches
 }
 
 // dueBlock is a block of entries in order of due time, and the key of its first one.
@@ -46,8 +47,6 @@ const (
 	dueEntries = 128
 	// pageDelays is how many messages one call pages out at most: each may be a block's work.
 	pageDelays = 256
-	// restoreBatch is how many restored entries are collected, 16 MiB, before they go into blocks.
-	restoreBatch = 1 << 18
 )
 
 // earlier is the order in which messages become ready.
@@ -159,10 +158,7 @@ func (d *delays) pageOut(keep int64, limit int, out *[]*message.Message) (more b
 // merge puts entries without messages into the blocks that they belong to.
 func (d *delays) merge(batch []Entry) {
 	slices.SortFunc(batch, compareDue)
-	if len(d.front) > 0 {
-		d.blocks = slices.Insert(d.blocks, 0, packDue(d.front))
-		d.front = nil
-	}
+	d.packFront()
 	var both []Entry
 	for len(batch) > 0 {
 		at, n := d.place(&batch[0]), len(batch)
@@ -226,19 +222,12 @@ func (b *dueBlock) unpack(dst []Entry) []Entry {
 	return entries
 }
 
-// restore adds a message that the journal holds.
-func (d *delays) restore(e *Entry) {
-	d.count(e, 1)
-	if d.incoming = append(d.incoming, *e); len(d.incoming) == restoreBatch {
-		d.merge(d.incoming)
-		d.incoming = d.incoming[:0]
+// packFront returns the unpacked entries to the blocks.
+func (d *delays) packFront() {
+	if len(d.front) > 0 {
+		d.blocks = slices.Insert(d.blocks, 0, packDue(d.front))
+		d.front = nil
 	}
-}
-
-// restored ends a run of restore.
-func (d *delays) restored() {
-	d.merge(d.incoming)
-	d.incoming = nil
 }
 
 // take moves up to limit messages to out, whether they are due or not, and says how many.
