@@ -74,7 +74,8 @@ func (e *Entry) flags() uint64 {
 // step moves to the next entry, given its fields.
 func (p *packer) step(seq, pos, size uint64, expiry int64, flags uint64) {
 	p.beyond = pos - p.pos - p.size
-	*p = packer{seq, pos, p.beyond, size, expiry, flags}
+	// A literal would be built on the stack and then copied, which stalls on its fresh stores.
+	p.seq, p.pos, p.size, p.expiry, p.flags = seq, pos, size, expiry, flags
 }
 
 // Position is where the journal holds e's record, 0 before it was appended or when it never is.

@@ -205,6 +205,7 @@ func (r *Replay) Checkpoint(state []byte) (err error) {
 		return fmt.Errorf("its state has version %d, but this release reads up to %d", version, checkpointVersion)
 	}
 	r.checkpointAt = in.Next()
+	merge := blockMerge{work: &r.work}
 	var entries []queue.Entry
 	for left := in.Next(); left > 0 && !in.Malformed; left-- {
 		q, nextSeq := r.backlog(in.Next()), in.Next()
@@ -217,12 +218,12 @@ func (r *Replay) Checkpoint(state []byte) (err error) {
 				break
 			}
 			if q != nil {
-				r.adopt(q, start[:len(start)-len(in.Rest)], entries)
+				r.adopt(q, &merge, start[:len(start)-len(in.Rest)], entries)
 			}
 		}
 		if q != nil {
-			q.flushUnsorted()
-			q.unsorted, q.maxSeq = nil, max(q.maxSeq, max(nextSeq, 1)-1)
+			merge.moveTo(&q.entrySet)
+			q.maxSeq = max(q.maxSeq, max(nextSeq, 1)-1)
 		}
 	}
 	if version > 1 {
@@ -242,39 +243,27 @@ func (r *Replay) Checkpoint(state []byte) (err error) {
 	return err
 }
 
-// adopt adds a checkpoint's block to q, without repacking it if all its entries apply.
-func (r *Replay) adopt(q *Backlog, packed []byte, entries []queue.Entry) {
+// adopt adds a checkpoint's block of q to merge, without repacking it if all its entries apply.
+func (r *Replay) adopt(q *Backlog, merge *blockMerge, packed []byte, entries []queue.Entry) {
 	total := len(entries)
 	entries = slices.DeleteFunc(entries, func(e queue.Entry) bool { return e.Transient || e.Pos >= r.checkpointAt })
 	if len(entries) == 0 {
 		return
 	}
-	b := &block{first: entries[0].Seq, last: entries[len(entries)-1].Seq, packed: packed, live: len(entries)}
 	unordered, count, sum := false, 0, int64(0)
 	for i := range entries {
 		e := &entries[i]
 		unordered = unordered || e.Due != 0 || e.Lag != 0
-		returned := q.quorum && e.Returned()
-		if returned {
-			q.lastReturned = max(q.lastReturned, e.Seq)
-		}
-		q.mixed = q.mixed || unordered || e.Priority != 0 && !returned || e.Death != 0 || e.Grade != 0 || e.Retried
 		e.Lag = 0
-		b.bytes += int64(e.Size)
 		count, sum = count+1, sum+weight(e.Size)
 		if i+1 == len(entries) || !r.j.SameSegment(e.Pos, entries[i+1].Pos) {
-			b.lost = !r.j.Adopt(e.Pos, count, sum) || b.lost
+			q.lost = !r.j.Adopt(e.Pos, count, sum) || q.lost
 			count, sum = 0, 0
 		}
 	}
-	switch {
-	case unordered:
-		if q.unsorted = append(q.unsorted, entries...); len(q.unsorted) >= maxUnsorted {
-			q.flushUnsorted()
-		}
-	case len(entries) == total && total <= queue.BlockEntries:
-		q.runFor(b.first).addBlock(b)
-	default:
-		q.runFor(b.first).push(entries...)
+	if !unordered && len(entries) == total && total <= queue.BlockEntries {
+		merge.addBlock(packed, entries)
+	} else {
+		merge.addEntries(entries)
 	}
 }

@@ -1,193 +1,244 @@
 package store
 
 import (
-	"cmp"
 	"iter"
+	"math"
 	"slices"
 
+	"github.com/firemq/firemq/broker/internal/uvarint"
 	"github.com/firemq/firemq/broker/queue"
 )
 
-// entrySet holds a queue's entries during replay, packed, because there may be many millions.
-// Most arrive in ascending Seq and form one run. Copies and priorities start further runs.
+// entrySet holds a queue's entries during replay. There may be many millions, so they are packed in
+// blocks whose ranges of Seq do not overlap.
+//
+// Copies, acks and states arrive in any order, and unpacking a block for each would cost a hundred
+// times as much as the record. A block therefore logs its changes, and folds them into its entries
+// only when they are at least as many. Each change thus pays for at most one unpacked entry.
 type entrySet struct {
-	runs     []*run
-	unsorted []queue.Entry // from checkpoint blocks that are not in Seq order
-}
+	work   *workspace
+	quorum bool
+	index  blockIndex
 
-const (
-	maxUnsorted = 1 << 18 // entries sorted at a time: 16 MiB
-	maxRuns     = 300     // above it, all runs are merged into one
-)
-
-// run is a list of blocks in ascending Seq. Only the last block may be unpacked.
-type run struct {
-	blocks []*block
-	empty  int // blocks without live entries
+	// The last block stays unpacked while entries are appended in ascending Seq.
+	open        *block // may be nil
+	openEntries []queue.Entry
 }
 
 type block struct {
-	first, last uint64        // Seq
-	packed      []byte        // nil while the block is open, and once it is empty
-	open        []queue.Entry // nil once packed
-	removed     [queue.BlockEntries / 64]uint64
-	live        int
-	bytes       int64 // of all bodies, removed ones included
-	lost        bool  // some entries are in a missing segment
+	first, last uint64 // bounds of Seq, for the entries and the changes
+	packed      []byte
+	changes     []byte // in the order of their records
+	count       int32  // entries, without the changes
+	pending     int32  // entries that the changes can affect
+	bytes       int64  // of the bodies, if the block is plain
+	plain       bool   // no fold has changed it, and all entries satisfy isPlain
 }
 
-func bySeq(a, b queue.Entry) int { return cmp.Compare(a.Seq, b.Seq) }
+// A change is one of these kinds followed by its fields.
+const (
+	changePublish = iota // see appendPublished; the entry is dropped if the set has its message
+	changeCopy           // the same, but it replaces the entry that the set has
+	changeReplace        // like changeCopy, but it is dropped unless the set has its message
+	changeSettle         // uvarints: first Seq, last - first
+	changeState          // uvarints: Seq, the fields of readMessageState
+)
 
-func unpack(dst []queue.Entry, packed []byte) []queue.Entry {
-	entries, _, err := queue.DecodeBlock(dst, packed)
-	if err != nil {
-		panic("BUG: store: cannot unpack a block that was already validated")
+const (
+	maxChanges     = 4 * queue.BlockEntries // of one block
+	maxChangeBytes = 48
+)
+
+// beginChange returns b.changes with the kind of a new one. It doubles their capacity, because the
+// smaller steps of append would cost more than the fold.
+func (b *block) beginChange(kind byte) []byte {
+	if cap(b.changes)-len(b.changes) < maxChangeBytes {
+		b.changes = append(make([]byte, 0, 2*(len(b.changes)+maxChangeBytes)), b.changes...)
 	}
-	return entries
+	return append(b.changes, kind)
 }
 
-// blockCache keeps the last unpacked block, since consecutive records usually refer to it.
-type blockCache struct {
-	block   *block
-	entries []queue.Entry
+// isPlain reports whether a queue would put the entry at the end of its normal level.
+func isPlain(e *queue.Entry) bool {
+	return e.Due == 0 && e.Priority|e.Grade|e.Death == 0 && !e.Retried && hasMessage(e)
 }
 
-// all returns the entries of b, removed ones included.
-func (c *blockCache) all(b *block) []queue.Entry {
-	if b.packed == nil {
-		return b.open
+// placeholder returns an entry that holds the state of a message until a copy supplies its record.
+// Replay has no other use for Transient, because it drops transient messages.
+func placeholder(seq uint64) queue.Entry { return queue.Entry{Seq: seq, Transient: true} }
+
+func hasMessage(e *queue.Entry) bool { return !e.Transient }
+
+// add applies a publish record. kind is changePublish, changeCopy or changeReplace.
+func (s *entrySet) add(e *queue.Entry, kind byte) {
+	switch b := s.index.ceiling(e.Seq); {
+	case b != nil:
+		b.first = min(b.first, e.Seq)
+		b.changes = appendPublished(b.beginChange(kind), e)
+		s.logged(b, 1, maxChanges)
+	case kind == changeReplace:
+		s.work.free(e.Pos, e.Size)
+	default:
+		s.push(e)
 	}
-	if c.block != b {
-		c.block, c.entries = b, unpack(c.entries[:0], b.packed)
-	}
-	return c.entries
 }
 
-func (b *block) isLive(i int) bool { return b.removed[i/64]>>(i%64)&1 == 0 }
-
-func (r *run) tail() *block {
-	if len(r.blocks) == 0 {
-		return &block{}
+// mergeState applies a state record.
+func (s *entrySet) mergeState(seq uint64, state queue.State) {
+	b := s.index.ceiling(seq)
+	if b == nil {
+		e := placeholder(seq)
+		e.Apply(state)
+		s.push(&e)
+		return
 	}
-	return r.blocks[len(r.blocks)-1]
+	b.first = min(b.first, seq)
+	b.changes = appendStateFields(uvarint.Append(b.beginChange(changeState), seq), state, true)
+	s.logged(b, 1, maxChanges)
 }
 
-func (r *run) addBlock(b *block) {
-	previous := r.tail()
-	if previous.open != nil && previous.live > 0 {
-		previous.packed = slices.Clip(queue.AppendBlock(nil, previous.open))
-	}
-	previous.open = nil
-	r.blocks = append(r.blocks, b)
-}
-
-// push appends ascending entries whose Seq exceeds all others in the run.
-func (r *run) push(entries ...queue.Entry) {
-	for _, e := range entries {
-		b := r.tail()
-		if b.open == nil || len(b.open) == queue.BlockEntries {
-			b = &block{first: e.Seq, open: make([]queue.Entry, 0, queue.BlockEntries)}
-			r.addBlock(b)
+// settle removes the entries from first to last.
+func (s *entrySet) settle(first, last uint64) {
+	for b := range s.index.overlapping(first, last) {
+		from := max(first, b.first)
+		span := min(last, b.last) - from
+		b.changes = uvarint.Append(b.beginChange(changeSettle), from, span)
+		limit := b.count // it may be empty by then
+		if b == s.open { // a fast consumer must not cause a block per message
+			limit = queue.BlockEntries
 		}
-		b.open = append(b.open, e)
-		b.last, b.live, b.bytes = e.Seq, b.live+1, b.bytes+int64(e.Size)
+		s.logged(b, int32(min(span, queue.BlockEntries-1))+1, limit)
 	}
 }
 
-// runFor returns the run that ends closest before seq, or a new one.
-func (s *entrySet) runFor(seq uint64) (best *run) {
-	for _, r := range s.runs {
-		if last := r.tail().last; last < seq && (best == nil || last > best.tail().last) {
-			best = r
+// logged follows each change, which affects at most n entries of b. It folds b at limit.
+func (s *entrySet) logged(b *block, n, limit int32) {
+	b.pending += n
+	s.work.pending += int(n)
+	if b.pending >= limit {
+		s.replace(b, s.fold(b))
+	}
+}
+
+// push appends an entry whose Seq exceeds all others.
+func (s *entrySet) push(e *queue.Entry) {
+	if s.open == nil || s.open.count == queue.BlockEntries {
+		b := &block{first: e.Seq, last: e.Seq, plain: true}
+		s.pushBlock(b)
+		s.open = b
+	}
+	s.openEntries = append(s.openEntries, *e)
+	s.open.include(e)
+}
+
+func (b *block) include(e *queue.Entry) {
+	b.last = e.Seq
+	b.count++
+	b.bytes += int64(e.Size)
+	b.plain = b.plain && isPlain(e)
+}
+
+// pushBlock appends a block that follows all others.
+func (s *entrySet) pushBlock(b *block) {
+	s.closeBlock()
+	s.index.insert(b)
+	s.work.blocks++
+}
+
+func (s *entrySet) closeBlock() {
+	if s.open != nil {
+		s.open.packed = s.work.pack(s.openEntries)
+		s.open, s.openEntries = nil, s.openEntries[:0]
+	}
+}
+
+// fold returns the entries of b after its changes, and frees the records that those remove. The
+// caller must pass b to replace. The result is valid until the next fold of any queue.
+func (s *entrySet) fold(b *block) []queue.Entry {
+	w := s.work
+	if b == s.open {
+		w.entries = append(w.entries[:0], s.openEntries...)
+	} else {
+		w.entries = w.unpack(w.entries[:0], b.packed)
+	}
+	return w.applyChanges(b.changes, s.quorum)
+}
+
+// replace puts entries in the place of a block and its changes.
+func (s *entrySet) replace(b *block, entries []queue.Entry) {
+	if b == s.open {
+		s.open, s.openEntries = nil, s.openEntries[:0]
+	}
+	s.index.remove(b)
+	parts := (len(entries) + queue.BlockEntries - 1) / queue.BlockEntries
+	s.work.blocks += parts - 1
+	s.work.pending -= int(b.pending)
+	for i := range parts { // of equal size, so that no order of records leaves tiny blocks
+		part := entries[i*len(entries)/parts : (i+1)*len(entries)/parts]
+		s.index.insert(&block{
+			first: part[0].Seq, last: part[len(part)-1].Seq, count: int32(len(part)), packed: s.work.pack(part),
+		})
+	}
+}
+
+// flush applies all changes.
+func (s *entrySet) flush() {
+	for b := range s.index.overlapping(0, math.MaxUint64) {
+		if b.pending > 0 {
+			s.replace(b, s.fold(b))
 		}
 	}
-	if best != nil {
-		return best
-	}
-	if len(s.runs) >= maxRuns {
-		merged := new(run)
-		for e := range s.all() {
-			merged.push(e)
-		}
-		s.runs = []*run{merged}
-	}
-	s.runs = append(s.runs, new(run))
-	return s.runs[len(s.runs)-1]
 }
 
-func (s *entrySet) flushUnsorted() {
-	if len(s.unsorted) > 0 {
-		slices.SortFunc(s.unsorted, bySeq)
-		s.runFor(s.unsorted[0].Seq).push(s.unsorted...)
-		s.unsorted = s.unsorted[:0]
-	}
-}
+// seqRange is inclusive.
+type seqRange struct{ first, last uint64 }
 
-// removeIf removes the live entries from first to last for which remove returns true.
-func (s *entrySet) removeIf(first, last uint64, cache *blockCache, remove func(*queue.Entry) bool) {
-	for _, r := range s.runs {
-		k, _ := slices.BinarySearchFunc(r.blocks, first, func(b *block, seq uint64) int { return cmp.Compare(b.last, seq) })
-		for ; k < len(r.blocks) && r.blocks[k].first <= last; k++ {
-			b := r.blocks[k]
-			entries := cache.all(b)
-			for i := range entries {
-				if e := &entries[i]; first <= e.Seq && e.Seq <= last && b.isLive(i) && remove(e) {
-					b.removed[i/64] |= 1 << (i % 64)
-					if b.live--; b.live == 0 {
-						b.packed = nil
-						r.empty++
-					}
-				}
-			}
+// removeIf removes the messages in ascending ranges whose positions satisfy remove. It unpacks each
+// block at most once.
+func (s *entrySet) removeIf(ranges []seqRange, remove func(Position) bool) {
+	rest := ranges
+	removed := func(e queue.Entry) bool {
+		for len(rest) > 0 && rest[0].last < e.Seq {
+			rest = rest[1:]
 		}
-		if r.empty > 64 && r.empty > len(r.blocks)/2 {
-			tail := r.tail()
-			r.blocks, r.empty = slices.DeleteFunc(r.blocks, func(b *block) bool { return b.live == 0 && b != tail }), 0
+		if len(rest) == 0 || e.Seq < rest[0].first || !hasMessage(&e) || !remove(e.Pos) {
+			return false
+		}
+		s.work.free(e.Pos, e.Size)
+		return true
+	}
+	var next uint64 // follows the last block that was visited
+	for _, r := range ranges {
+		for b := range s.index.overlapping(max(r.first, next), r.last) {
+			next = b.last + 1
+			s.replace(b, slices.DeleteFunc(s.fold(b), removed))
 		}
 	}
 }
 
-// cursor walks the live entries of a run.
-type cursor struct {
-	blocks []*block
-	next   int // index in blocks[0]
-	cache  blockCache
-	entry  *queue.Entry
+// blocks applies all changes, and returns the packed blocks in ascending Seq.
+func (s *entrySet) blocks() []*block {
+	s.flush()
+	s.closeBlock()
+	return slices.Concat(s.index.pages...)
 }
 
-func (c *cursor) advance() bool {
-	for ; len(c.blocks) > 0; c.blocks, c.next = c.blocks[1:], 0 {
-		for entries := c.cache.all(c.blocks[0]); c.next < len(entries); {
-			if c.next++; c.blocks[0].isLive(c.next - 1) {
-				c.entry = &entries[c.next-1]
-				return true
-			}
-		}
-	}
-	return false
+// takeBlocks is blocks for a set that is no longer needed.
+func (s *entrySet) takeBlocks() []*block {
+	blocks := s.blocks()
+	s.index, s.openEntries = blockIndex{}, nil
+	s.work.blocks -= len(blocks)
+	return blocks
 }
 
-// all yields the live entries in ascending Seq.
+// all yields the messages in ascending Seq.
 func (s *entrySet) all() iter.Seq[queue.Entry] {
 	return func(yield func(queue.Entry) bool) {
-		var cursors []*cursor
-		for _, r := range s.runs {
-			if c := (&cursor{blocks: r.blocks}); c.advance() {
-				cursors = append(cursors, c)
-			}
-		}
-		for len(cursors) > 0 {
-			low := 0
-			for i, c := range cursors {
-				if c.entry.Seq < cursors[low].entry.Seq {
-					low = i
+		for _, b := range s.blocks() {
+			for _, e := range s.work.messages(b) {
+				if !yield(e) {
+					return
 				}
-			}
-			if !yield(*cursors[low].entry) {
-				return
-			}
-			if !cursors[low].advance() {
-				cursors = slices.Delete(cursors, low, low+1)
 			}
 		}
 	}

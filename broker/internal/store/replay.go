@@ -31,7 +31,7 @@ type Replay struct {
 	j        *journal.Journal
 	streams  *stream.Set
 	backlogs map[uint64]*Backlog
-	cache    blockCache
+	work     workspace
 	summary  replayedSummary
 	// checkpointAt is the position of the checkpoint in use. stoppedAt is that of the checkpoint
 	// of a clean stop that no start has followed. 0 means none.
@@ -45,25 +45,32 @@ type Backlog struct {
 
 	entrySet
 	queue  *queue.Queue
-	quorum bool
 	maxSeq uint64
-	mixed  bool // some entries are delayed, prioritised or dead, so blocks cannot stay packed
+	lost   bool // the checkpoint has entries whose segment is missing
 	mark   Mark
 	dedup  dedup.Config
-	states map[uint64]queue.State // by Seq, like keys
-	keys   map[uint64]dedup.Saved
-
-	lastReturned uint64 // highest Seq that a quorum queue's checkpoint has at the returned level
-	unmatched    int    // states that the last foldStates left
+	keys   map[uint64]dedup.Saved // by Seq
 }
 
 // NewReplay returns a replay without queues.
-func NewReplay(c Catalog) *Replay { return &Replay{Catalog: c, backlogs: map[uint64]*Backlog{}} }
+func NewReplay(c Catalog) *Replay {
+	r := &Replay{Catalog: c, backlogs: map[uint64]*Backlog{}}
+	r.work.pendingLimit = minPendingLimit
+	r.work.free = func(pos Position, size uint32) { r.j.Free(pos, 1, weight(size)) }
+	return r
+}
 
 func (s *Store) replayOptions(r *Replay, replayed func(complete bool) error) journal.Options {
 	o := s.options
 	r.streams = s.streams
-	o.Opening, o.Replayed = func(j *journal.Journal) { r.j = j }, replayed
+	o.Opening = func(j *journal.Journal) { r.j = j }
+	o.Replayed = func(complete bool) error {
+		r.flush() // from here on, the journal relies on its counts of live messages
+		if replayed == nil {
+			return nil
+		}
+		return replayed(complete)
+	}
 	return o
 }
 
@@ -102,7 +109,7 @@ func (r *Replay) StoppedCleanly() bool { return r.stoppedAt != 0 }
 func (r *Replay) Track(id uint64, q *queue.Queue, quorum bool, cfg dedup.Config) *Backlog {
 	b := r.backlogs[id]
 	if b == nil {
-		b = new(Backlog)
+		b = &Backlog{entrySet: entrySet{work: &r.work}}
 		r.backlogs[id] = b
 	}
 	b.queue, b.quorum, b.dedup = q, quorum, cfg
@@ -111,8 +118,10 @@ func (r *Replay) Track(id uint64, q *queue.Queue, quorum bool, cfg dedup.Config)
 
 // Drop frees the messages of a tracked queue and stops tracking it.
 func (r *Replay) Drop(id uint64) {
-	for e := range r.backlogs[id].all() {
-		r.free(&e)
+	for _, b := range r.backlogs[id].takeBlocks() {
+		for _, e := range r.work.messages(b) {
+			r.work.free(e.Pos, e.Size)
+		}
 	}
 	delete(r.backlogs, id)
 }
@@ -135,9 +144,17 @@ func (r *Replay) backlog(id uint64) *Backlog {
 	return r.backlogs[id]
 }
 
-func (r *Replay) free(e *queue.Entry) bool {
-	r.j.Free(e.Pos, 1, weight(e.Size))
-	return true
+func (r *Replay) flush() {
+	for _, q := range r.backlogs {
+		q.flush()
+	}
+}
+
+// limitMemory follows each record that changes entries.
+func (r *Replay) limitMemory() {
+	if r.work.overLimit() {
+		r.flush()
+	}
 }
 
 // Publish implements journal.Replay.
@@ -146,15 +163,16 @@ func (r *Replay) Publish(pos Position, targets []Target, payload []byte, moved b
 	if err != nil {
 		return 0, err
 	}
+	kind := r.changeFor(pos, moved)
 	for _, t := range targets {
 		e := queue.Entry{Seq: t.Seq, Pos: pos, Expiry: t.Expiry, Due: m.due, Size: uint32(len(m.body)), Journaled: true}
 		q := r.backlog(t.Queue)
 		if q == nil || !m.durable && !q.quorum { // deleted, or only paged out
-			r.free(&e)
+			r.work.free(pos, e.Size)
 		} else {
 			q.queue.Prioritize(&e, &m.Attributes)
-			added := r.add(q, e, moved)
-			if added && q.dedup.On && (!moved || q.dedup.Present) {
+			q.add(&e, kind)
+			if q.dedup.On && (kind == changePublish || kind == changeCopy && q.dedup.Present) {
 				r.replayKey(q, &e, m.Attributes, m.props)
 			}
 		}
@@ -162,51 +180,45 @@ func (r *Replay) Publish(pos Position, targets []Target, payload []byte, moved b
 			q.maxSeq, q.NonPersistent = max(q.maxSeq, t.Seq), q.NonPersistent || !m.durable
 		}
 	}
+	r.limitMemory()
 	return weight(uint32(len(m.body))), nil
 }
 
-// add inserts an entry, and reports whether the queue has its message now. A copy made by compaction
-// replaces the original.
-func (r *Replay) add(q *Backlog, e queue.Entry, moved bool) bool {
-	known := false
-	if e.Seq <= q.maxSeq {
-		q.removeIf(e.Seq, e.Seq, &r.cache, func(old *queue.Entry) bool {
-			q.setState(old.Seq, old.State())
-			known = true
-			return moved && r.free(old)
-		})
+// changeFor returns the effect of a publish record. A copy made by compaction replaces the original.
+func (r *Replay) changeFor(pos Position, moved bool) byte {
+	switch {
+	case !moved:
+		return changePublish
+	case pos < r.checkpointAt:
+		// A copy segment can precede the checkpoint, which then stands for the records between the
+		// two. It has every message that was not settled, and their de-duplication keys.
+		return changeReplace
 	}
-	// A copy segment can precede the checkpoint, which then stands for the records between the two.
-	settled := !known && e.Pos < r.checkpointAt
-	if settled || known && !moved {
-		r.free(&e)
-		return known
-	}
-	q.mixed = q.mixed || e.Due != 0 || e.Priority != 0 || e.Grade != 0
-	q.runFor(e.Seq).push(e)
-	return true
+	return changeCopy
 }
 
 // Settle implements journal.Replay.
 func (r *Replay) Settle(id, first, last uint64) error {
 	if q := r.backlogs[id]; q != nil {
 		q.maxSeq = max(q.maxSeq, last)
-		q.removeIf(first, last, &r.cache, r.free)
-		deleteRange(q.states, first, last)
+		q.settle(first, last)
 		if q.dedup.Present {
-			deleteRange(q.keys, first, last)
+			q.deleteKeys(first, last)
 		}
+		r.limitMemory()
 	}
 	return nil
 }
 
-func deleteRange[V any](m map[uint64]V, first, last uint64) {
-	if last-first >= uint64(len(m)) {
-		maps.DeleteFunc(m, func(seq uint64, _ V) bool { return first <= seq && seq <= last })
+// deleteKeys walks the map only for a range that exceeds the map's largest size. A walk takes as long
+// as if the map had never shrunk.
+func (q *Backlog) deleteKeys(first, last uint64) {
+	if last-first >= 2*uint64(q.dedup.Size) {
+		maps.DeleteFunc(q.keys, func(seq uint64, _ dedup.Saved) bool { return first <= seq && seq <= last })
 		return
 	}
-	for seq := first; seq <= last; seq++ {
-		delete(m, seq)
+	for i := range last - first + 1 {
+		delete(q.keys, first+i)
 	}
 }
 
@@ -276,36 +288,29 @@ func (r *Replay) Restore(q *Backlog) (lost int, mark Mark) {
 			delete(q.keys, e.Seq)
 			return
 		}
-		e.Redelivered = e.Redelivered || e.Seq <= delivered[e.Priority&1]
-		e.Apply(q.states[e.Seq])
+		highest := delivered[e.Priority&1]
+		if q.quorum && e.Returned() { // it may have been delivered from either level
+			highest = max(delivered[0], delivered[1])
+		}
+		e.Redelivered = e.Redelivered || e.Requeues() > 0 || e.Seq <= highest
 		q.queue.Restore(e)
 	}
-	if len(q.runs) == 1 && !q.mixed {
-		// The common case: complete blocks stay packed, except for the first, the last, and those up
-		// to the last message with a state. Such messages were delivered, so they are near the head.
-		lastState := q.lastReturned
-		for seq := range q.states {
-			lastState = max(lastState, seq)
-		}
-		blocks := slices.DeleteFunc(q.runs[0].blocks, func(b *block) bool { return b.live == 0 })
-		for i, b := range blocks {
-			flagged := b.last <= delivered[0]
-			if b.packed != nil && b.live == queue.BlockEntries && !b.lost && i < len(blocks)-1 && b.first > lastState &&
-				(flagged || b.first > delivered[0]) && q.queue.RestorePacked(b.packed, b.first, b.last, b.bytes, flagged) {
+	blocks := q.takeBlocks()
+	for i, b := range blocks {
+		blocks[i] = nil // the queue's blocks take over its memory
+		// In the common case, a block stays packed. The queue needs unpacked entries after it.
+		whole := !q.lost && b.plain && b.count == queue.BlockEntries && i+1 < len(blocks) && blocks[i+1].plain
+		flagged := b.last <= delivered[0]
+		if whole && (flagged || b.first > delivered[0]) {
+			taken := q.queue.RestorePacked(b.packed, b.first, b.last, b.bytes, flagged)
+			if taken {
 				continue
 			}
-			for i, e := range r.cache.all(b) {
-				if b.isLive(i) {
-					restore(e)
-				}
-			}
 		}
-	} else {
-		for e := range q.all() {
+		for _, e := range r.work.messages(b) {
 			restore(e)
 		}
 	}
-	q.runs = nil
 	q.queue.Restored()
 	q.queue.SetNextSeq(q.maxSeq + 1)
 	if mark = q.mark; !mark.Sealed || damaged {

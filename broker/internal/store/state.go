@@ -2,9 +2,7 @@ package store
 
 import (
 	"errors"
-	"maps"
 	"math"
-	"slices"
 
 	"github.com/firemq/firemq/broker/internal/uvarint"
 	"github.com/firemq/firemq/broker/queue"
@@ -65,8 +63,12 @@ func appendMessageState(dst []byte, id messageID, s queue.State, extended bool) 
 	if extended && s.Extended() {
 		kind = stateExtended
 	}
-	dst = uvarint.Append(dst, kind, id.queue, id.seq, uint64(s.Deliveries), uint64(s.Priority), uint64(s.Death))
-	if kind == stateExtended {
+	return appendStateFields(uvarint.Append(dst, kind, id.queue, id.seq), s, kind == stateExtended)
+}
+
+func appendStateFields(dst []byte, s queue.State, extended bool) []byte {
+	dst = uvarint.Append(dst, uint64(s.Deliveries), uint64(s.Priority), uint64(s.Death))
+	if extended {
 		dst = uvarint.Append(dst, uint64(s.Returns), uint64(s.Uncounted), uint64(s.RetryAt))
 	}
 	return dst
@@ -101,23 +103,21 @@ func (r *Replay) State(_ Position, body []byte) error {
 	for len(in.Rest) > 0 && !in.Malformed {
 		switch kind := in.Next(); kind {
 		case stateMessage, stateExtended:
-			q, seq := nextQueue(), in.Next()
+			q, seq := r.backlogs[in.Next()], in.Next()
 			s := readMessageState(&in, kind == stateExtended)
 			if in.Malformed {
 				return errStateRecord
 			}
-			q.setState(seq, s)
-			r.foldStates(q)
+			r.setState(q, seq, s)
 		case stateBlock:
-			q := nextQueue()
+			q := r.backlogs[in.Next()]
 			entries, rest, err := queue.DecodeBlock(make([]queue.Entry, 0, queue.BlockEntries), in.Rest)
 			if err != nil {
 				return errStateRecord
 			}
 			for i := range entries {
-				q.setState(entries[i].Seq, entries[i].State())
+				r.setState(q, entries[i].Seq, entries[i].State())
 			}
-			r.foldStates(q)
 			in.Rest = rest
 		case stateDelivering:
 			nextQueue().mark = Mark{}
@@ -146,53 +146,12 @@ func (r *Replay) State(_ Position, body []byte) error {
 // A returned message that lost its level would be overtaken by later ones that kept theirs.
 func needsRecord(s queue.State, quorum bool) bool { return s.Changed() || quorum && s.Returned() }
 
-// setState remembers a message's state until the end of the replay.
-func (q *Backlog) setState(seq uint64, s queue.State) {
-	if !needsRecord(s, q.quorum) {
+// setState merges a state into a message. q is nil for a deleted queue.
+func (r *Replay) setState(q *Backlog, seq uint64, s queue.State) {
+	if q == nil || !needsRecord(s, q.quorum) {
 		return
 	}
-	if q.states == nil {
-		q.states = make(map[uint64]queue.State)
-	}
-	q.states[seq] = q.states[seq].Merge(s)
+	q.mergeState(seq, s)
 	q.maxSeq = max(q.maxSeq, seq) // the publish may be lost; its number must not be reused
-}
-
-// maxStates is the number of states that a replay collects for one queue, in about 20 MiB.
-const maxStates = 400_000
-
-// foldStates moves the states into the packed entries when there are too many. Millions of messages
-// can wait for a retry.
-func (r *Replay) foldStates(q *Backlog) {
-	if len(q.states) < q.unmatched+maxStates {
-		return
-	}
-	seqs := slices.Sorted(maps.Keys(q.states))
-	for _, run := range q.runs {
-		for _, b := range run.blocks {
-			i, _ := slices.BinarySearch(seqs, b.first)
-			if i < len(seqs) && seqs[i] <= b.last {
-				r.foldBlock(q, b, seqs[i:])
-			}
-		}
-	}
-	q.mixed, q.unmatched = true, len(q.states)
-}
-
-// foldBlock takes the keys of q.states in ascending order.
-func (r *Replay) foldBlock(q *Backlog, b *block, seqs []uint64) {
-	entries := r.cache.all(b)
-	for i := range entries {
-		e := &entries[i]
-		for len(seqs) > 1 && seqs[0] < e.Seq {
-			seqs = seqs[1:]
-		}
-		if seqs[0] == e.Seq && b.isLive(i) {
-			e.Apply(q.states[e.Seq])
-			delete(q.states, e.Seq)
-		}
-	}
-	if b.packed != nil {
-		b.packed = slices.Clone(queue.AppendBlock(nil, entries))
-	}
+	r.limitMemory()
 }

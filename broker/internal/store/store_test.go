@@ -24,17 +24,18 @@ func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
 func TestEntrySetMatchesAMap(t *testing.T) {
 	for seed := range uint64(3) {
 		rng := rand.New(rand.NewPCG(seed, 0))
-		var set entrySet
-		var cache blockCache
+		set := entrySet{work: &workspace{free: func(Position, uint32) {}}}
 		model := make(map[uint64]bool)
 		for range 2000 {
 			first := 1 + rng.Uint64N(30_000)
 			last := first + rng.Uint64N(1<<rng.IntN(10))
-			set.removeIf(first, last, &cache, func(*queue.Entry) bool { return true })
-			deleteRange(model, first, last)
+			set.settle(first, last)
+			for seq := first; seq <= last; seq++ {
+				delete(model, seq)
+			}
 			if rng.IntN(2) == 0 {
 				for seq := first; seq <= last; seq++ {
-					set.runFor(seq).push(queue.Entry{Seq: seq, Pos: 8 * seq, Journaled: true})
+					set.add(&queue.Entry{Seq: seq, Pos: 8 * seq, Journaled: true}, changePublish)
 					model[seq] = true
 				}
 			}
@@ -75,14 +76,16 @@ func FuzzStateRecord(f *testing.F) {
 	f.Add(uvarint.Append(nil, stateDelivered, 1, 5, 6))
 	f.Add(uvarint.Append(nil, stateSummary, 9, 1, 1, 4, stateRemoved, 9, 0, 0, 1, 5, 0, 3, 7, 0))
 	f.Fuzz(func(t *testing.T, body []byte) {
-		q := new(Backlog)
-		r := &Replay{backlogs: map[uint64]*Backlog{1: q}}
+		r := NewReplay(nil)
+		q := r.Track(1, nil, false, dedup.Config{})
 		if r.State(1, body) != nil {
 			return
 		}
-		for seq, s := range q.states {
-			if seq > q.maxSeq || int(s.Death) > queue.Reasons {
-				t.Fatalf("accepted the state %+v for message %d of %d", s, seq, q.maxSeq)
+		for _, b := range q.blocks() {
+			for _, e := range unpack(nil, b.packed) {
+				if e.Seq > q.maxSeq || int(e.Death) > queue.Reasons {
+					t.Fatalf("accepted the state %+v for message %d of %d", e.State(), e.Seq, q.maxSeq)
+				}
 			}
 		}
 	})
@@ -107,7 +110,7 @@ func TestSummaryKeepsExactlyTheLiveMessages(t *testing.T) {
 				if rng.IntN(100) == 0 { // published during the capture
 					entry.Pos = summaryAt
 				}
-				q.runFor(entry.Seq).push(entry)
+				q.push(&entry)
 				if entry.Pos == summaryAt || rng.IntN(100) < percent {
 					live = append(live, entry)
 					want[id] = append(want[id], entry.Seq)

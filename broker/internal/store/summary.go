@@ -5,7 +5,6 @@ import (
 	"math"
 	"math/bits"
 	"slices"
-	"sort"
 
 	"github.com/firemq/firemq/broker/internal/uvarint"
 	"github.com/firemq/firemq/broker/queue"
@@ -199,9 +198,6 @@ func (r *Replay) beginSummary(in *uvarint.Reader) {
 	}
 }
 
-// seqRange is inclusive.
-type seqRange struct{ first, last uint64 }
-
 // replayRemoved applies a stateRemoved item, which takes the rest of its record.
 func (r *Replay) replayRemoved(in *uvarint.Reader) {
 	if in.Next() != r.summary.pos { // the record that began this summary is gone
@@ -232,27 +228,8 @@ func (r *Replay) replayRemoved(in *uvarint.Reader) {
 	}
 	for id, list := range gaps {
 		if q := r.backlogs[id]; q != nil {
-			r.removeGaps(q, list)
+			q.removeIf(list, r.summarizes)
 		}
-	}
-}
-
-// removeGaps handles neighbouring gaps together, so that it unpacks each block about once.
-func (r *Replay) removeGaps(q *Backlog, gaps []seqRange) {
-	for len(gaps) > 0 {
-		n := 1
-		for n < len(gaps) && gaps[n].first-gaps[n-1].last < queue.BlockEntries {
-			n++
-		}
-		q.removeIf(gaps[0].first, gaps[n-1].last, &r.cache, func(e *queue.Entry) bool {
-			i := sort.Search(n, func(i int) bool { return gaps[i].last >= e.Seq })
-			if e.Seq < gaps[i].first || !r.summarizes(e.Pos) {
-				return false
-			}
-			delete(q.states, e.Seq)
-			return r.free(e)
-		})
-		gaps = gaps[n:]
 	}
 }
 
