@@ -194,6 +194,7 @@ type segment struct {
 	// recordsAfter is the highest record timestamp before the segment, or noRecordTime. It is 0 until
 	// loadRecordTime has read it.
 	recordsAfter int64
+	marker       lastMarker
 
 	compacted
 }

@@ -111,6 +111,7 @@ type Log struct {
 	removeFailed  bool
 	sweepAt       int64 // Unix ms
 	deadlineIndex int
+	markerSearch  *markerSearch // nil unless one is unfinished
 
 	replayed *replayed // until Recover
 }
@@ -291,6 +292,7 @@ func (l *Log) startSegment(skip uint64) {
 	l.segments = append(l.segments, segment{
 		number: l.lastNumber, first: l.appended.next, after: l.appended.timestamp, salt: l.salt,
 		skipped: skip, base: l.appended.at, recordsAfter: cmp.Or(int64(l.tracked[recordTimeKey]), noRecordTime),
+		marker: lastMarker{known: true},
 	})
 	buf := l.openChunk(state, len(l.config.Definition))
 	buf.B = append(buf.B, l.config.Definition...)

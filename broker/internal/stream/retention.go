@@ -19,10 +19,13 @@ func (s *Set) Sweep() {
 	defer s.closeFiles() // an open file keeps its disk space
 	logs := byID(s.deadlines.appendDue(s.unswept.take(math.MaxInt), s.o.Now()))
 	gone := make([]bool, len(logs))
+	budget := int64(markerBytesPerSweep)
 	for i, l := range logs {
 		l.loadRecordTime()
 		l.loadBeginning()
-		gone[i] = l.expire(s.o.Now(), s.o.Journal.Position())
+		now := s.o.Now()
+		budget = l.loadMarkers(now, budget)
+		gone[i] = l.expire(now, s.o.Journal.Position())
 	}
 	if s.anyDirty.Load() {
 		s.o.Journal.CommitSoon()
@@ -88,7 +91,7 @@ func (l *Log) expire(now int64, committed uint64) (gone bool) {
 	if !l.set.durable() && (l.appended.at > l.committed.at || l.appended.start > l.committed.start) {
 		l.commitInMemory()
 	}
-	for aged := l.agedSegments(now, l.config.MaxAge); len(l.segments) > 0 && (gone || l.segments[0].number < held && l.isExpired(0, aged > 0)); aged-- {
+	for aged := l.beyondMaxAge(now); len(l.segments) > 0 && (gone || l.segments[0].number < held && l.isExpired(0, aged > 0)); aged-- {
 		oldest := &l.segments[0]
 		if oldest.number <= l.created {
 			l.expired = append(l.expired, l.path(oldest))
@@ -111,6 +114,17 @@ func (l *Log) expire(now int64, committed uint64) (gone bool) {
 	}
 	l.measure()
 	return gone
+}
+
+// beyondMaxAge returns how many of the oldest segments Config.MaxAge removes.
+func (l *Log) beyondMaxAge(now int64) int {
+	aged := l.agedSegments(now, l.config.MaxAge)
+	for i := l.liveSegment(); i < aged; i++ {
+		if !l.markerExpired(i, now, l.config.MaxAge, aged) {
+			return i
+		}
+	}
+	return aged
 }
 
 // isExpired reports whether a segment can be removed, and is aged, beyond the size limit or before

@@ -77,13 +77,19 @@ func (l *Log) applyRetention(now int64, held uint64) {
 	}
 	aged := l.agedSegments(now, l.config.Retention)
 	for i := l.liveSegment(); i < len(l.segments) && l.segments[i].number < held; i++ {
-		offset, stored, expiry := l.segmentEnd(i)
-		expired := now > expiry || stored > now && i < aged // the clock was ahead; see agedSegments
+		offset, _, _ := l.segmentEnd(i)
+		expired := l.recordsExpired(i, now, aged) && l.markerExpired(i, now, l.config.Retention, aged)
 		if !expired || offset > l.committed.stable() {
 			return
 		}
 		l.trim(offset)
 	}
+}
+
+// recordsExpired applies Config.Retention to segment i without regard to transactions.
+func (l *Log) recordsExpired(i int, now int64, aged int) bool {
+	_, stored, expiry := l.segmentEnd(i)
+	return now > expiry || stored > now && i < aged // the clock was ahead; see agedSegments
 }
 
 // rollAt returns the time from which the newest segment must be closed, although it is not full.
@@ -142,8 +148,9 @@ func (l *Log) ageDeadline() int64 {
 	if l.config.Retention > 0 && l.appended.start < l.appended.next && len(l.segments) > 0 {
 		live := l.liveSegment()
 		_, stored, expiry := l.segmentEnd(live)
-		at = min(at, expiry)
-		if stored > l.set.o.Now() {
+		marked := l.segments[live].marker.time
+		at = min(at, max(expiry, addTime(marked, l.config.Retention)))
+		if max(stored, marked) > l.set.o.Now() {
 			at = min(at, l.agingDeadline(live, l.config.Retention))
 		}
 	}

@@ -153,7 +153,9 @@ func (l *Log) AppendMarker(m Marker, now int64) {
 	l.raiseRecordTime(0) // every Kafka chunk has the field, but a marker is not a record
 	l.count(1, now)
 	l.appended.lastChunk = lastChunk // a consumer that starts there expects a message
+	l.noteMarker(offset)
 	if first, open := l.transactions.open[m.Producer]; open {
+		l.noteMarker(first)
 		delete(l.transactions.open, m.Producer)
 		l.appended.pending = l.transactions.pending()
 		trailer := appendTransaction(l.trailer, transactionEnded, offset, uint64(m.Producer))

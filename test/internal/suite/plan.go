@@ -87,7 +87,7 @@ var rules = []rule{
 	{"clock", "test/clock", "*"},
 	{"clock", "test/cluster", "InteropWrongClock*"},
 	{"clock", "test/internal/brokertest", "InteropClock"},
-	{"clock", "test/kafka", "InteropFormat*"},
+	{"clock", "test/kafka", "InteropFormat* InteropClock*"},
 
 	{"root", "test/crash", "*FullDisk* SmallDisk PagingFillsTheDisk ReadOnlyDirectory"},
 
