@@ -1,6 +1,7 @@
 package store
 
 import (
+	"math/bits"
 	"slices"
 
 	"github.com/firemq/firemq/broker/internal/uvarint"
@@ -30,11 +31,10 @@ type workspace struct {
 	packed  []byte
 }
 
-// slot stands for an entry during a fold, because it is cheaper to move.
-type slot struct {
-	seq   uint64
-	entry int // index in workspace.entries
-}
+// slot is an index in workspace.entries. It is small, because each insertion moves half of the slots.
+type slot uint16
+
+const _ = slot(queue.BlockEntries + maxChanges)
 
 func (w *workspace) overLimit() bool {
 	return w.pending > max(w.pendingLimit, w.blocks*pendingPerBlock)
@@ -88,7 +88,7 @@ func readPublished(in *uvarint.Reader, e *queue.Entry) {
 func (w *workspace) applyChanges(changes []byte, quorum bool) []queue.Entry {
 	w.slots = w.slots[:0]
 	for i := range w.entries {
-		w.slots = append(w.slots, slot{w.entries[i].Seq, i})
+		w.slots = append(w.slots, slot(i))
 	}
 	for in := (uvarint.Reader{Rest: changes}); len(in.Rest) > 0; {
 		switch kind := in.Next(); kind {
@@ -101,34 +101,33 @@ func (w *workspace) applyChanges(changes []byte, quorum bool) []queue.Entry {
 		default:
 			w.entries = append(w.entries, queue.Entry{})
 			readPublished(&in, &w.entries[len(w.entries)-1])
-			w.applyRecord(len(w.entries)-1, kind, quorum)
+			w.applyRecord(slot(len(w.entries)-1), kind, quorum)
 		}
 	}
 	w.folded = w.folded[:0]
 	for _, s := range w.slots {
-		w.folded = append(w.folded, w.entries[s.entry])
+		w.folded = append(w.folded, w.entries[s])
 	}
 	return w.folded
 }
 
-// find returns the index of the first slot at or after seq. It avoids the call per comparison of
-// slices.BinarySearchFunc.
+func (w *workspace) seqAt(i int) uint64 { return w.entries[w.slots[i]].Seq }
+
+// find returns the index of the first slot at or after seq. It bisects with arithmetic, because the
+// processor would mispredict half of the branches.
 func (w *workspace) find(seq uint64) (i int, found bool) {
-	for end := len(w.slots); i < end; {
-		if middle := (i + end) / 2; w.slots[middle].seq < seq {
-			i = middle + 1
-		} else {
-			end = middle
-		}
+	for n := len(w.slots); n > 0; n /= 2 {
+		_, below := bits.Sub64(w.seqAt(i+n/2), seq, 0)
+		i += (n - n/2) & -int(below)
 	}
-	return i, i < len(w.slots) && w.slots[i].seq == seq
+	return i, i < len(w.slots) && w.seqAt(i) == seq
 }
 
 func (w *workspace) applySettle(first, last uint64) {
 	start, _ := w.find(first)
 	end := start
-	for ; end < len(w.slots) && w.slots[end].seq <= last; end++ {
-		if e := &w.entries[w.slots[end].entry]; hasMessage(e) {
+	for ; end < len(w.slots) && w.seqAt(end) <= last; end++ {
+		if e := &w.entries[w.slots[end]]; hasMessage(e) {
 			w.free(e.Pos, e.Size)
 		}
 	}
@@ -138,30 +137,30 @@ func (w *workspace) applySettle(first, last uint64) {
 func (w *workspace) applyState(seq uint64, s queue.State) {
 	i, found := w.find(seq)
 	if !found {
-		w.slots = slices.Insert(w.slots, i, slot{seq, len(w.entries)})
+		w.slots = slices.Insert(w.slots, i, slot(len(w.entries)))
 		w.entries = append(w.entries, placeholder(seq))
 	}
-	w.entries[w.slots[i].entry].Apply(s)
+	w.entries[w.slots[i]].Apply(s)
 }
 
-// applyRecord takes the index of an entry that has no slot yet.
-func (w *workspace) applyRecord(index int, kind uint64, quorum bool) {
+// applyRecord takes the index of an entry that is not in w.slots yet.
+func (w *workspace) applyRecord(index slot, kind uint64, quorum bool) {
 	e := &w.entries[index]
 	i, found := w.find(e.Seq)
-	known := found && hasMessage(&w.entries[w.slots[i].entry])
+	known := found && hasMessage(&w.entries[w.slots[i]])
 	switch {
 	case known && kind == changePublish, !known && kind == changeReplace:
 		w.free(e.Pos, e.Size)
 	case !found:
-		w.slots = slices.Insert(w.slots, i, slot{e.Seq, index})
+		w.slots = slices.Insert(w.slots, i, index)
 	default:
-		old := &w.entries[w.slots[i].entry]
+		old := &w.entries[w.slots[i]]
 		if s := old.State(); needsRecord(s, quorum) {
 			e.Apply(s)
 		}
 		if known {
 			w.free(old.Pos, old.Size)
 		}
-		w.slots[i].entry = index
+		w.slots[i] = index
 	}
 }
