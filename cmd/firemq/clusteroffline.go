@@ -44,6 +44,9 @@ first start.`,
 Start it with --node-name, --cluster-listen, --cluster-peers and --cluster-secret-file.
 Start the other nodes with empty data directories. Clients wait until they have joined.
 `, printable(dir))
+		for _, kept := range cluster.Kept(dir) {
+			fmt.Fprintf(t.err, "note: %s has the files that cluster recover kept. They may hold the only copy of some messages.\n", printable(kept))
+		}
 		if c.Flags().NFlag() > 1 {
 			fmt.Fprintln(t.err, "note: init used only --data. Pass the other flags again: the first start applies them.")
 		}
@@ -57,7 +60,8 @@ func newClusterRecover(t terminal) *cobra.Command {
 		Short: "Convert a surviving node into a standalone broker; may lose confirmed messages",
 		Long: `Recover converts the data directory of a stopped cluster node into a standalone directory. Use it
 only if a majority of the nodes is permanently lost. Messages that were confirmed without this node
-are missing afterwards.
+are missing afterwards. It also serves a cluster of one or two nodes that a damaged Raft log has
+stopped. If it skips any data, it keeps the node's files in the subdirectory raft.
 
 Stop all nodes and back up the directory first. Run recover as the user that runs the broker.`,
 		Example: "  firemq cluster recover --data /var/lib/firemq",

@@ -18,7 +18,7 @@ const (
 	// Under heavy traffic, the durable state stays trailingStates checkpoints behind. That is longer
 	// than a journal segment lasts while consumers keep up, so such a file is never synced.
 	trailingStates = 2
-	// trailingSpace is the free space that a node needs for the longer WAL.
+	// trailingSpace is the free space that a node needs for the longer WAL and the removed files.
 	trailingSpace = 8 * DiskHeadroom
 
 	fullDiskRetry = 100 * time.Millisecond

@@ -50,6 +50,9 @@ type coreConfig struct {
 	onApply func(*pb.Entry)                 // for the simulation; may be nil
 	// The entries kept in memory for lagging followers are at most tailSteps times tailStep bytes.
 	tailStep, tailSteps int
+	// cleared is a committed entry that removes the last file with damaged data in the log, or 0. The
+	// first call of process drops the entries up to it, so that no follower receives that data.
+	cleared uint64
 }
 
 // core is a Raft member and its state machine. It belongs to one goroutine.

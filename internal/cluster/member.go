@@ -4,6 +4,7 @@ import (
 	"errors"
 	"path/filepath"
 
+	"github.com/firemq/firemq/internal/cluster/replica"
 	"github.com/firemq/firemq/internal/cluster/wal"
 	"github.com/firemq/firemq/internal/vfs"
 )
@@ -37,6 +38,7 @@ type stored struct {
 	log  *wal.Content
 	// harmless is damage of the log that has lost nothing, or nil.
 	harmless error
+	cleared  uint64 // see coreConfig
 }
 
 var errAbandoned = errors.New("the node has lost Raft log entries, and has not rejoined the cluster since")
@@ -55,10 +57,9 @@ func (h home) read(id identity) (s stored, err error) {
 	s.log, err = wal.Read(h.walOptions(), s.disk.durable.base())
 	// A larger cluster replaces the member, which also rids it of the damaged file.
 	if errors.Is(err, wal.ErrDamaged) && s.disk.durable.Index > 0 && len(s.disk.durable.Membership.Members) < minRecoverable {
-		o := h.walOptions()
-		o.Restore = s.disk.store.RestoreEntry
-		if log, failed := wal.Read(o, s.disk.durable.base()); failed == nil {
-			s.log, s.harmless, err = log, err, nil
+		if log, cleared := s.disk.passDamage(); log != nil {
+			s = stored{disk: s.disk, log: log, harmless: err, cleared: cleared}
+			err = nil
 		}
 	}
 	if err == nil && id.Abandoned {
@@ -103,12 +104,23 @@ func (h home) resume(s stored, cfg coreConfig) (*core, error) {
 	if err := h.fs.MakeDir(h.path(filesDir)); err != nil {
 		return nil, err
 	}
+	if s.harmless != nil { // the log stays damaged, so the next start needs the same bytes
+		if err := s.disk.store.SyncRestored(); err != nil {
+			return nil, err
+		}
+	}
+	// The log reaches the removal of these files, so a full disk or a failed read need not stop the start.
+	err := s.disk.refill(s.disk.removedBy(s.log.Entries))
+	if errors.Is(err, replica.ErrSync) {
+		return nil, err
+	}
 	log, err := wal.Open(h.walOptions(), s.log)
 	if err != nil {
 		return nil, err
 	}
 	s.disk.keepSpare()
 	cfg.disk, cfg.log = s.disk, log
+	cfg.cleared = s.cleared
 	c, err := newCore(cfg, s.log.Hard, s.log.Entries)
 	if err != nil {
 		return nil, errors.Join(err, log.Close())

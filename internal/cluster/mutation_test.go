@@ -35,6 +35,9 @@ func TestSimulationDetectsMutations(t *testing.T) {
 		{"wait of a sole voter", "claims.go", "alone && !listened", "alone && false"},
 		{"check for divergence", "divergence.go", "&& c.disproves(m)", "&& false"},
 		{"check of acknowledgements", "divergence.go", "if !isAck(m) {", "if true {"},
+		{"files of a trailing state", "trail.go", "return d.release(s, log)", "d.discard(current); return d.release(s, log)"},
+		{"entries of unsynced files", "state.go", "d.releasable(s.Index)", "s.Index"},
+		{"refill at a start", "member.go", "s.disk.removedBy(s.log.Entries)", "nil"},
 		{"nonces", "lineage.go", " || differ(own.Nonce, p.Nonce)", ""},
 	} {
 		source, err := os.ReadFile(m.file)
@@ -48,7 +51,7 @@ func TestSimulationDetectsMutations(t *testing.T) {
 		noError(t, os.WriteFile(mutant, []byte(strings.Replace(string(source), m.from, m.to, 1)), 0o600))
 		noError(t, os.WriteFile(overlay, encodeJSON(map[string]any{"Replace": map[string]string{m.file: mutant}}), 0o600))
 		cmd := exec.Command("go", "test", "-vet=off", "-overlay", overlay, "-failfast",
-			"-run=^TestSimulation(|OfMembership|OfRollbacks)$", ".")
+			"-run=^TestSimulation(|OfMembership|OfRollbacks|OfLogDamage)$", ".")
 		cmd.Env = append(os.Environ(), "FIREMQ_SEED=1", "FIREMQ_SEEDS=500")
 		out, _ := cmd.CombinedOutput()
 		if _, finding, found := strings.Cut(string(out), "invariant violated with"); found {

@@ -209,7 +209,7 @@ func (n *Node) load(id identity, found *stored) (err error) {
 		return err
 	}
 	if found.harmless != nil {
-		n.cfg.Log.Error("the data files have replaced a damaged part of the Raft log; nothing is lost; check the disk", "error", found.harmless)
+		n.cfg.Log.Error("a damaged part of the Raft log is also in the data files, or is no longer needed; nothing is lost; check the disk", "error", found.harmless)
 	}
 	if torn := found.log.Torn; torn != "" {
 		n.cfg.Log.Warn("discarded an incomplete write at the end of the Raft log; it was never acknowledged", "position", torn)

@@ -44,6 +44,9 @@ func Init(dir string) error {
 	case format == 0:
 		return fmt.Errorf("data directory %s has no data to convert; a new cluster needs no init", dir)
 	}
+	if err := setAsideRecovered(dir); err != nil {
+		return err
+	}
 	names, err := standaloneFiles(dir)
 	if err = errors.Join(err, os.RemoveAll(filepath.Join(dir, raftDir)), vfs.OS{}.MakeDir(filepath.Join(dir, filesDir))); err != nil {
 		return err
@@ -65,6 +68,35 @@ func Init(dir string) error {
 		return err
 	}
 	return removeStandalone(dir)
+}
+
+// keptPrefix begins the name that Init gives to a Raft directory which Recover has kept.
+const keptPrefix = "raft.kept-"
+
+// setAsideRecovered renames the files that Recover has kept, which may have the only copy of messages.
+func setAsideRecovered(dir string) error {
+	// An interrupted Init leaves no members, and only links to the standalone files.
+	d, err := openDisk(osHome(dir))
+	if !exists(dir, stateFile) || err == nil && len(d.durable.Membership.Members) == 0 {
+		return nil
+	}
+	for number := 1; ; number++ {
+		name := fmt.Sprint(keptPrefix, number)
+		if _, err := os.Lstat(filepath.Join(dir, name)); err != nil {
+			return os.Rename(filepath.Join(dir, raftDir), filepath.Join(dir, name))
+		}
+	}
+}
+
+// Kept returns the directories with the files of earlier clusters that Init has set aside.
+func Kept(dir string) (paths []string) {
+	entries, _ := os.ReadDir(dir) // the result only serves a hint
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), keptPrefix) {
+			paths = append(paths, filepath.Join(dir, e.Name()))
+		}
+	}
+	return paths
 }
 
 // standaloneFiles lists the files with a broker's state. Preallocated space is left out.
@@ -160,7 +192,7 @@ func Check(dir string) (f Findings, err error) {
 	case err != nil:
 		return f, err
 	case found.harmless != nil:
-		f.Problems = append(f.Problems, found.harmless.Error()+"; nothing is lost, because the data files have that part")
+		f.Problems = append(f.Problems, found.harmless.Error()+"; nothing is lost, because the data files have that part or no longer need it")
 	case found.log.Torn != "":
 		f.Notes = append(f.Notes, "the Raft log ends with an incomplete write, which was never acknowledged: "+found.log.Torn)
 	}
@@ -169,7 +201,7 @@ func Check(dir string) (f Findings, err error) {
 	}
 	d := found.disk
 	f.Files = len(d.durable.Files)
-	// Files are deleted ahead of the state, and the log says which ones.
+	// Files of the state may be unsynced or deleted, and the log says which ones.
 	reached := d.durable.Index
 	var ahead [][]byte
 	for _, e := range found.log.Entries {
@@ -210,24 +242,17 @@ func Recover(dir string) (warnings []string, err error) {
 	if err != nil && !isDamage(err) {
 		return nil, err
 	}
-	if err != nil {
-		warnings = append(warnings, "the changes after the damage are skipped: "+err.Error())
-	}
 	d := found.disk
 	defer d.store.Close()
-	for _, e := range found.log.Entries {
-		if e.GetType() != pb.EntryNormal || len(e.Data) == 0 {
-			continue
-		}
-		if err := d.store.Apply(e.GetIndex(), e.Data); err != nil && !errors.Is(err, replica.ErrRejected) {
-			return nil, err
-		}
+	newReserve(dir).adjust(0) // makes room for the files that export copies
+	warnings, err = d.salvage(found.log, err)
+	if err != nil {
+		return nil, err
 	}
 	format, ok := d.store.Lookup(formatFile)
 	if !ok {
 		return nil, fmt.Errorf("data directory %s has not received the cluster's data; recover another node", dir)
 	}
-	warnings = append(warnings, verifyAll(d.store)...)
 	if err := errors.Join(d.store.Sync(d.store.Files()), removeStandalone(dir), vfs.OS{}.MakeDir(filepath.Join(dir, "journal"))); err != nil {
 		return nil, err
 	}
@@ -247,7 +272,8 @@ func Recover(dir string) (warnings []string, err error) {
 		return nil, err
 	}
 	if len(warnings) > 0 {
-		return append(warnings, "the cluster's files are kept in "+filepath.Join(dir, raftDir)+" until you delete them or run firemq cluster init"), nil
+		return append(warnings, "the cluster's files are kept in "+filepath.Join(dir, raftDir)+
+			"; keep them, because they may hold the only copy of some messages"), nil
 	}
 	return nil, os.RemoveAll(filepath.Join(dir, raftDir))
 }
@@ -258,11 +284,18 @@ func export(store *replica.Store, dir string, f replica.File) error {
 		return fmt.Errorf("invalid file name %q", f.Name)
 	}
 	stored, target := store.Path(f), filepath.Join(dir, f.Name)
-	// An interrupted snapshot may have made the file longer.
-	if err := errors.Join(os.Truncate(stored, f.Size), vfs.OS{}.MakeDir(filepath.Dir(target))); err != nil {
+	info, err := os.Stat(stored)
+	if err != nil {
 		return err
 	}
-	if len(f.Gaps) > 0 {
+	if info.Size() < f.Size { // the broker then finds the damage
+		err = os.Truncate(stored, f.Size)
+	}
+	if err := errors.Join(err, vfs.OS{}.MakeDir(filepath.Dir(target))); err != nil {
+		return err
+	}
+	// Further bytes are from skipped entries or an interrupted snapshot, and may have no other copy.
+	if len(f.Gaps) > 0 || info.Size() > f.Size {
 		return vfs.WriteFileFrom(vfs.OS{}, target, func(w io.Writer) error { return store.CopyContent(f, 0, w) })
 	}
 	return linkOrCopy(stored, target)

@@ -228,6 +228,10 @@ func (c *core) apply(e *pb.Entry) error {
 
 // trimTail drops applied entries from memory. A follower that needs them gets a snapshot.
 func (c *core) trimTail() {
+	if c.cleared > 0 && c.applied.Index >= c.cleared {
+		c.Compact(c.cleared) // fails only if the index is compacted already
+		c.cleared = 0
+	}
 	if len(c.marks) <= minTailSteps {
 		return
 	}

@@ -81,10 +81,7 @@ func (s *simulation) injure(n *simNode) {
 	}
 	s.events[kind]++
 	s.injured = n
-	// A power failure that also sets the mark back would make a loss at the end look like a torn write.
-	mark, err := n.mem.OpenWrite("/" + walDir + "/synced")
-	s.must(err)
-	s.must(mark.Sync())
+	s.syncMark(n)
 	if kind == "delete" {
 		s.must(errors.Join(n.mem.Remove(name), n.mem.SyncDir(path.Dir(name))))
 	} else {
@@ -96,6 +93,14 @@ func (s *simulation) injure(n *simNode) {
 	if path.Dir(name) != "/"+filesDir || s.chance(2) {
 		s.kill(n)
 	}
+}
+
+// syncMark precedes damage to the log. A power failure that also sets the mark back would make a loss
+// at the end look like a torn write.
+func (s *simulation) syncMark(n *simNode) {
+	mark, err := n.mem.OpenWrite("/" + walDir + "/synced")
+	s.must(err)
+	s.must(mark.Sync())
 }
 
 // scrub verifies a node's files and repairs them from its peers, as a Node does in the background.

@@ -38,6 +38,7 @@ type simNode struct {
 	inodes, fillerInodes int64             // as the previous two; 0 inodes is no limit
 	fuse                 int               // writes until the power fails; 0 is never
 	copies               map[string][]byte // earlier content of files
+	damagedEntry         uint64            // may have other data in this node's log; its files must not show that
 	limit                atomic.Pointer[capacity]
 
 	simProcess
@@ -178,6 +179,9 @@ func (s *simulation) load(n *simNode) {
 		id: n.id, logger: silentLogger, tailStep: simUnit, tailSteps: 8,
 		send: func(m *pb.Message) bool { return s.send(n, m) },
 		onApply: func(e *pb.Entry) {
+			if e.GetIndex() == n.damagedEntry && int(n.damagedEntry) < len(n.branch.entries) {
+				return
+			}
 			s.follow(n, e)
 			s.must(n.branch.commit(e))
 		},

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -58,18 +57,20 @@ func writeState(fsys vfs.FS, dir string, s state) (size int64, err error) {
 
 const discardedName = "discarded-%d"
 
-// disk holds the replicated files and the last state that is fully synced.
+// disk holds the replicated files and the last state that a restart can reach.
 type disk struct {
 	home
 	store     *replica.Store
 	garbage   atomic.Bool  // removed files are still on disk
 	stateSize atomic.Int64 // a checkpoint needs that much space for a second state file
-	// discarded is the index of a snapshot for which files were deleted ahead of the log. Until that
-	// entry is applied, a missing file is no damage.
+	// The files that the cluster has removed up to the index discarded may be missing or incomplete.
+	// Until that entry is applied, this is no damage.
 	discarded atomic.Uint64
 
 	mu      sync.Mutex // held while persisting
 	durable state
+	// unsynced has the IDs of the files of durable that are synced only up to an earlier index.
+	unsynced map[uint64]uint64
 }
 
 var (
@@ -102,17 +103,17 @@ func openDisk(h home) (*disk, error) {
 }
 
 // persist makes s the durable state, unless a later one is durable already.
-func (d *disk) persist(s state) error { return d.persistWith(s, s.Files) }
+func (d *disk) persist(s state) error { return d.persistExcept(s, nil) }
 
-// persistWith is persist for a state of which only some files are needed.
-func (d *disk) persistWith(s state, needed []replica.File) error {
+// persistExcept is persist without syncing some of the files; see trail.go.
+func (d *disk) persistExcept(s state, unsynced []replica.File) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if s.Index < d.durable.Index {
 		return nil
 	}
 	replica.Sort(s.Files)
-	if err := d.store.Sync(needed); err != nil {
+	if err := d.store.Sync(without(s.Files, unsynced)); err != nil {
 		return err
 	}
 	size, err := writeState(d.fs, d.dir, s)
@@ -124,6 +125,7 @@ func (d *disk) persistWith(s state, needed []replica.File) error {
 	if err != nil {
 		return err
 	}
+	d.noteUnsynced(unsynced)
 	d.durable = s
 	d.stateSize.Store(size)
 	return nil
@@ -144,29 +146,11 @@ func (d *disk) checkpoint(s state, log *wal.Log) error {
 	return d.release(s, log)
 }
 
-// checkpointBehind is checkpoint for an earlier state s, given the current one. It deletes the files
-// that were removed between the two instead of syncing them, so their bytes reach the disk only in the
-// log. A restart replays their removal before the node can lead; see discard.
-func (d *disk) checkpointBehind(s, current state, log *wal.Log) error {
-	remains := make(map[uint64]bool, len(current.Files))
-	for _, f := range current.Files {
-		remains[f.ID] = true
-	}
-	needed := slices.DeleteFunc(slices.Clone(s.Files), func(f replica.File) bool { return !remains[f.ID] })
-	if d.discard(current) != nil { // an ordinary checkpoint needs no deletion, and reports a failed disk
-		return d.checkpoint(current, log)
-	}
-	if err := d.persistWith(s, replica.Sort(needed)); err != nil {
-		return err
-	}
-	return d.release(s, log)
-}
-
 // release frees the log entries and files that the durable state s makes unnecessary.
 func (d *disk) release(s state, log *wal.Log) error {
 	pinned, err := d.store.Collect(s.Index, s.Files)
 	d.garbage.Store(pinned || err != nil) // the next checkpoint tries again
-	if err := log.Release(s.Index); err != nil {
+	if err := log.Release(d.releasable(s.Index)); err != nil {
 		return err
 	}
 	d.keepSpare()
@@ -174,7 +158,8 @@ func (d *disk) release(s state, log *wal.Log) error {
 }
 
 // discard deletes the files that a committed state s no longer has, although the durable state or
-// the applied one still lists them.
+// the applied one still lists them. It is only for a node that lacks the space to continue. What
+// replaces the files must be durable already, in synced files or on a majority of the nodes.
 //
 // No broker can miss these files. Raft elects only a member whose log has all committed entries, and
 // that member gets a lease only after it has applied them, including the removals. Its vote depends
@@ -185,17 +170,19 @@ func (d *disk) discard(s state) error {
 	if s.lineage().contradicts(d.durable.lineage().at(min(s.Index, d.durable.Index))) {
 		return errDiverged
 	}
-	if s.Index > d.discarded.Load() {
-		if err := d.noteDiscarded(s.Index); err != nil {
-			return err
-		}
+	if err := d.noteDiscarded(s.Index); err != nil {
+		return err
 	}
 	_, err := d.store.Collect(s.Index, s.Files)
 	return err
 }
 
 // noteDiscarded stores the index in the name of an empty file, which needs no free space.
+// d.mu must be held.
 func (d *disk) noteDiscarded(index uint64) error {
+	if index <= d.discarded.Load() {
+		return nil
+	}
 	path := func(index uint64) string { return filepath.Join(d.dir, raftDir, fmt.Sprintf(discardedName, index)) }
 	err := d.fs.Rename(path(d.discarded.Load()), path(index))
 	if errors.Is(err, fs.ErrNotExist) {

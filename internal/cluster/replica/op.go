@@ -67,3 +67,12 @@ func DecodeOp(b []byte) (Op, error) {
 	op.Name, op.Data = string(b[opHeaderSize:end]), b[end:]
 	return op, nil
 }
+
+// decodeWrite decodes the entry at index, and reports whether it stores Data at Offset of the file ID.
+func decodeWrite(index uint64, entry []byte) (op Op, isWrite bool) {
+	op, _ = DecodeOp(entry) // an invalid entry has no kind
+	if op.Kind == Create {
+		op.ID = index
+	}
+	return op, op.Kind == Create || op.Kind == Append
+}

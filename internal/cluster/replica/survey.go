@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 
 	"github.com/firemq/firemq/internal/vfs"
 )
@@ -171,12 +172,9 @@ func (s *Store) openInFull(f File) (vfs.File, error) {
 // RestoreEntry overwrites the data of a damaged log entry with the bytes that applying it has stored, if
 // there are any. The caller must verify the result.
 func (s *Store) RestoreEntry(index uint64, entry []byte) {
-	op, err := DecodeOp(entry)
-	if err != nil || op.Kind != Create && op.Kind != Append {
+	op, isWrite := decodeWrite(index, entry)
+	if !isWrite {
 		return
-	}
-	if op.Kind == Create {
-		op.ID = index
 	}
 	// The file can be newer than the list of files.
 	names, _ := s.fs.List(s.dir)
@@ -189,4 +187,15 @@ func (s *Store) RestoreEntry(index uint64, entry []byte) {
 			h.Close()
 		}
 	}
+}
+
+// SyncRestored makes durable all that RestoreEntry may have read. Unlike Sync it records nothing,
+// because a file can have holes that the log has yet to fill.
+func (s *Store) SyncRestored() error {
+	stored, err := s.Stored()
+	if err != nil {
+		return err
+	}
+	stored = slices.DeleteFunc(stored, func(f File) bool { return s.copyOf(f.ID).synced >= f.Size })
+	return NewStore(s.fs, s.dir, nil).Sync(stored)
 }

@@ -169,12 +169,16 @@ func (s *Store) repaired(f File) error {
 
 // syncAgain is Sync for a file whose synced bytes were overwritten.
 func (s *Store) syncAgain(f File) error {
+	s.forgetSync(f)
+	return s.Sync([]File{f})
+}
+
+func (s *Store) forgetSync(f File) {
 	s.mu.Lock()
+	defer s.mu.Unlock()
 	c := s.copies[f.ID]
 	c.synced = -1
 	s.copies[f.ID] = c
-	s.mu.Unlock()
-	return s.Sync([]File{f})
 }
 
 func (s *Store) download(f File, src Source, resume bool) error {

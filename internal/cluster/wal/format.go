@@ -86,6 +86,13 @@ type record struct {
 	kind  uint32
 	body  []byte
 	next  int // position of the next record
+
+	suspect bool // see Options.KeepSuspects
+}
+
+// entry identifies a record of kindEntry.
+func (r record) entry() Base {
+	return Base{Index: order.Uint64(r.body[8:]), Term: order.Uint64(r.body)}
 }
 
 func padded(n int) int { return (n + alignment - 1) &^ (alignment - 1) }

@@ -36,6 +36,18 @@ type Content struct {
 	unused  []uint64 // numbers of the segments that the base supersedes
 	headers []header // of the other segments
 	end     int      // of the records in the last segment
+
+	previous Base // the last entry read, even in an incomplete batch
+	suspects []*pb.Entry
+}
+
+// Found returns the entries, and marks those that Options.KeepSuspects has accepted.
+func (c *Content) Found() []Found {
+	found := make([]Found, len(c.Entries))
+	for i, e := range c.Entries {
+		found[i] = Found{Entry: e, Suspect: slices.Contains(c.suspects, e)}
+	}
+	return found
 }
 
 func (c *Content) lastIndex() uint64 { return c.base.Index + uint64(len(c.Entries)) }
@@ -58,7 +70,7 @@ func (c *Content) add(e *pb.Entry) error {
 
 // Read decodes a log without changing it. With ErrDamaged, it returns what precedes the damage.
 func Read(o Options, base Base) (*Content, error) {
-	c := &Content{Hard: &pb.HardState{}, base: base}
+	c := &Content{Hard: &pb.HardState{}, base: base, previous: base}
 	names, err := o.FS.List(o.Dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return c, err
@@ -187,12 +199,19 @@ func (c *Content) readSegment(o Options, i int) error {
 				r, ok = h.restoreAt(file, pos, o.Restore)
 			}
 		}
+		if !ok && o.KeepSuspects && (!isLast || h.hasBatchAfter(file, c.end)) { // otherwise it may be torn
+			r, ok = h.suspectAt(file, pos, c.previous)
+		}
 		if !ok || r.batch != c.end {
 			break
 		}
 		pos = r.next
 		if r.kind == kindEntry {
 			batch = append(batch, parseEntry(r.body))
+			c.previous = r.entry()
+			if r.suspect {
+				c.suspects = append(c.suspects, batch[len(batch)-1])
+			}
 			continue
 		}
 		for _, e := range batch {

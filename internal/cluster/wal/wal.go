@@ -40,6 +40,9 @@ type Options struct {
 	SegmentBytes int // a segment ends after the batch that reaches this size
 	// Restore, if not nil, overwrites the data of a damaged entry from another copy, as far as it can.
 	Restore func(index uint64, data []byte)
+	// KeepSuspects accepts an entry that stays damaged if its index, term and size fit its neighbours.
+	// The caller must prove that nothing depends on its data.
+	KeepSuspects bool
 }
 
 // Log is an open log. One goroutine calls Save and Reset, and another one may call Release.
