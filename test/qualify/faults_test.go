@@ -40,6 +40,7 @@ var clusterFaults = []fault{
 	{name: "restart on a full disk", inject: restartOnFullDisk, outage: true},
 	{name: "damaged file", inject: damageFile},
 	{name: "damaged records on all nodes", inject: damageEveryCopy, outage: true},
+	{name: "damaged log behind a burst", inject: damageTrailingLog},
 	{name: "slow DNS and kill", inject: slowDNS},
 	{name: "lost disk", inject: loseDisk},
 	{name: "isolated", inject: partition(0, sendPaths, receivePaths)},

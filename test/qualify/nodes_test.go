@@ -19,7 +19,7 @@ import (
 
 const (
 	peerPort = 25672
-	diskMiB  = 1500
+	diskMiB  = 2000 // a state trails the log only while 1 GiB is free
 	domain   = ".mq.test"
 	user     = "app" // and its password
 )

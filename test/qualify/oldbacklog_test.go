@@ -40,14 +40,18 @@ func (w *workload) fillOldBacklog() {
 	})
 }
 
-func (w *workload) checkOldBacklog() {
-	w.withLeaderChannel(func(ch *amqp.Channel) {
-		for i := range oldMessages + 1 {
-			d, found, err := ch.Get(oldQueue, true)
-			must.Succeed(w.c, err)
-			if found != (i < oldMessages) || found && !bytes.Equal(d.Body, oldBody(i)) {
-				w.c.Fatalf("message %d of the old backlog is %.16q", i, d.Body)
-			}
+func (w *workload) checkOldBacklog() { w.c.checkBodies(w.c.healthy(), oldQueue, oldMessages) }
+
+// checkBodies drains a queue, which must have the first count results of oldBody.
+func (c *campaign) checkBodies(n *node, queue string, count int) {
+	ctx, cancel := context.WithTimeout(context.Background(), *patience)
+	defer cancel()
+	ch := must.Get(openChannel(ctx, n.url("amqp", "amqp")))(c)
+	for i := range count + 1 {
+		d, found, err := ch.Get(queue, true)
+		must.Succeed(c, err)
+		if found != (i < count) || found && !bytes.Equal(d.Body, oldBody(i)) {
+			c.Fatalf("message %d of the queue %s on %s is %.16q", i, queue, n.Name, d.Body)
 		}
-	})
+	}
 }
