@@ -14,8 +14,8 @@
 //   - The WAL is truncated only up to the durable state's index.
 //   - Each byte of the durable state's files is synced or still in the WAL, so that state and any
 //     prefix of the later entries give complete files.
-//   - A file is deleted only after the durable state has its removal. A node that lacks disk space
-//     waits only until the removal is committed.
+//   - A file with synced bytes is deleted only after the durable state has its removal. A node that
+//     lacks disk space waits only until the removal is committed.
 //   - A damaged record is given up only after every member has answered that it has no intact copy.
 //   - A member that may have lost a synced entry or vote never takes part again.
 //   - A member whose log contradicts the leader's never counts as a copy, and keeps its files.

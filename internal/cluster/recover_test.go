@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -135,6 +136,15 @@ func TestRecoverKeepsAllBeforeTheDamage(t *testing.T) {
 	}
 }
 
+func TestRecoverPassesDamageOnBothSidesOfTheState(t *testing.T) {
+	m := newTrailingMember(t, "a")
+	m.damage("<recent>", zeroEntry)
+	m.damage("<copy of old>", zeroEntry)
+	want := maps.Clone(filesAfterCompaction)
+	want["journal/1.seg"] = "<old>"
+	m.recovers(want)
+}
+
 func TestRecoverPassesADamagedSegmentHeader(t *testing.T) {
 	m := newTrailingMember(t, "a")
 	m.mem = m.mem.Synced()
@@ -243,7 +253,14 @@ func TestSkippedDataSurvivesRecoverAndInit(t *testing.T) {
 	}
 	m := newTrailingMember(t, "a")
 	m.damage("<consumed>", zeroEntry)
-	check(m, filesBeforeCompaction, replica.NewFile(5, "2.seg").Stored, "<recent><consumed>")
+	check(m, filesBeforeCompaction, replica.NewFile(8, "3.seg").Stored, "<copy of old><copy of recent>")
+
+	m = newTrailingMember(t, "a")
+	m.damage("<copy of recent>", zeroEntry)
+	want := maps.Clone(filesBeforeCompaction)
+	want["journal/2.seg"] += "<consumed>"
+	want["journal/3.seg.tmp"] = "<copy of old>"
+	check(m, want, replica.NewFile(8, "3.seg").Stored, "<copy of old><copy of recent>")
 
 	m = newTrailingMember(t, threeNodes...)
 	fetched := replica.NewFile(1000, "journal/9.seg")

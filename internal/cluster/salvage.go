@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"path"
 	"regexp"
 	"slices"
 
@@ -84,8 +85,9 @@ func (d *disk) salvage(log *wal.Content, damage error) (warnings []string, err e
 		if err := d.refill(needed); err != nil {
 			return nil, err
 		}
-		if len(without(needed, stored)) > 0 {
-			return d.bridge(readable, reached, damage)
+		deleted := without(needed, stored)
+		if slices.ContainsFunc(deleted, func(f replica.File) bool { return d.store.Verify(f) != nil }) {
+			return d.bridge(readable, without(needed, deleted), reached, damage)
 		}
 	}
 	for _, e := range operations(readable[:len(usable)]) {
@@ -145,14 +147,27 @@ func exceeds(stored, listed []replica.File, index uint64) bool {
 }
 
 // bridge continues from the files that exist, because the log ends before the removal of deleted ones.
-func (d *disk) bridge(readable []wal.Found, reached uint64, damage error) (warnings []string, err error) {
+// older has the files of the durable state that exist, and that the entries up to reached do not remove.
+func (d *disk) bridge(readable []wal.Found, older []replica.File, reached uint64, damage error) (warnings []string, err error) {
 	if damage != nil {
 		warnings = append(warnings, damage.Error())
 	}
 	warnings = append(warnings, fmt.Sprintf("the Raft log is usable up to entry %d, but the node has deleted files up to entry %d; "+
 		"the result has the files that exist, and older messages may be missing too; check it with firemq doctor --data %s",
 		reached, d.discarded.Load(), d.dir))
-	return warnings, d.store.Bridge(d.durable.Index, operations(readable), d.guessName)
+	if err := d.store.Bridge(d.durable.Index, operations(readable), d.guessName); err != nil {
+		return nil, err
+	}
+	// The lost entries may have had the copies of a removed segment's messages. The segment therefore
+	// stays, and the broker replays it because there is no checkpoint.
+	files := slices.DeleteFunc(d.store.Files(), func(f replica.File) bool { return f.Name == "journal/checkpoint" })
+	for _, f := range without(older, files) {
+		if _, taken := d.store.Lookup(f.Name); !taken && path.Dir(f.Name) == "journal" && path.Ext(f.Name) == ".seg" {
+			files = append(files, f)
+		}
+	}
+	d.store.Reset(files)
+	return warnings, nil
 }
 
 // The names in a standalone directory; see spec/storage.md.

@@ -11,8 +11,8 @@ import (
 
 // Under heavy traffic the durable state trails the log, and a file that the log removes within that
 // distance is not synced. Damage can end the log before that removal, and the file then has the only
-// copy of its messages. It therefore stays on disk while the durable state lists it, and the log keeps
-// the entries with its unsynced bytes, which a power failure would take.
+// copy of its messages. The log therefore keeps the entries with the file's unsynced bytes, and a file
+// with synced bytes stays on disk, for as long as the durable state lists it.
 
 // checkpointBehind is checkpoint for an earlier state s, given the current one. It does not sync the
 // files that were removed between the two, so their bytes usually reach the disk only in the log.
@@ -20,7 +20,10 @@ func (d *disk) checkpointBehind(s, current state, log *wal.Log) error {
 	d.mu.Lock()
 	err := d.noteDiscarded(current.Index)
 	d.mu.Unlock()
-	if err != nil { // an ordinary checkpoint needs no note, and reports a failed disk
+	if err == nil { // the kernel would write these files if their dirty pages piled up
+		err = d.store.CollectUnsynced(current.Index, current.Files)
+	}
+	if err != nil { // an ordinary checkpoint needs neither step, and reports a failed disk
 		return d.checkpoint(current, log)
 	}
 	if err := d.persistExcept(s, without(s.Files, current.Files)); err != nil {

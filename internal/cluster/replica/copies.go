@@ -23,6 +23,8 @@ type localCopy struct {
 	written int64
 	intact  int64 // applied from the log, or fetched and verified
 	synced  int64
+
+	resynced bool // synced was reset, so it understates what is durable
 }
 
 // note raises the known lengths of a file's copy.
@@ -34,7 +36,7 @@ func (s *Store) note(id uint64, written, intact, synced int64) {
 		c = localCopy{intact: -1, synced: -1}
 	}
 	s.used.Add(footprint(max(c.written, written)) - footprint(c.written))
-	s.copies[id] = localCopy{max(c.written, written), max(c.intact, intact), max(c.synced, synced)}
+	s.copies[id] = localCopy{max(c.written, written), max(c.intact, intact), max(c.synced, synced), c.resynced}
 }
 
 func (s *Store) copyOf(id uint64) localCopy {

@@ -178,6 +178,7 @@ func (s *Store) forgetSync(f File) {
 	defer s.mu.Unlock()
 	c := s.copies[f.ID]
 	c.synced = -1
+	c.resynced = true
 	s.copies[f.ID] = c
 }
 
