@@ -46,7 +46,19 @@ type Exchange struct {
 	AutoDelete bool
 	Internal   bool
 	Args       table.Table
+
+	routesWhenDue bool // see ForView; not stored
 }
+
+// ForView returns x with the result for RoutesWhenDue. The flag cannot be a field of
+// broker.ExchangeView, because that would break literals of the released type.
+func ForView(x Exchange, routesWhenDue bool) Exchange {
+	x.routesWhenDue = routesWhenDue
+	return x
+}
+
+// RoutesWhenDue reports whether the exchange of a view holds delayed messages.
+func RoutesWhenDue(x *Exchange) bool { return x.routesWhenDue }
 
 // ExchangeDef is a durable exchange.
 type ExchangeDef struct {
