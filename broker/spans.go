@@ -10,8 +10,9 @@ import (
 // tracing returns the turn's batch of spans. The broker must have a Tracer.
 func (t *turn) tracing() *observe.Batch {
 	if t.spanBatch == nil {
-		t.spanBatch = t.b.spans.NewBatch()
+		t.spanBatch = new(observe.Batch)
 	}
+	t.spanBatch.Recorder = &t.b.spans // the brokers of a process share the pool of turns
 	return t.spanBatch
 }
 

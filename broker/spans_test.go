@@ -126,3 +126,13 @@ func TestUnsampledAllocateNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestReusedTurnReportsToItsCurrentBroker(t *testing.T) {
+	var pooled turn
+	for i := range 2 {
+		pooled.b = new(Broker)
+		if pooled.tracing().Recorder != &pooled.b.spans {
+			t.Errorf("the spans of broker %d go to another tracer", i)
+		}
+	}
+}

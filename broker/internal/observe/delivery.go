@@ -29,7 +29,7 @@ func (b *Batch) Delivered(m *message.Message, d *Delivery, unsettled *Deliveries
 	if !c.sampled() {
 		return
 	}
-	r := b.recorder
+	r := b.Recorder
 	c.parent = d.enqueueSpan(c.trace, r.Salt)
 	s := c.child(StepDeliver, cmp.Or(m.Taken, now))
 	if d.Get {

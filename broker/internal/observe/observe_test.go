@@ -44,7 +44,7 @@ func TestSpansFormOneTree(t *testing.T) {
 	for _, header := range []string{traceParent + "01", "malformed"} {
 		tracer := new(testTracer)
 		r := &Recorder{Tracer: tracer, Codecs: &codecs, Encode: encode}
-		b, entry := r.NewBatch(), Entry{Queue: "secret", Label: "q", Seq: 1}
+		b, entry := &Batch{Recorder: r}, Entry{Queue: "secret", Label: "q", Seq: 1}
 		m := b.BeginPublish(newMessage(headerTraceParent, header), true)
 		b.Enqueued(0, m, entry, 1)
 		b.EndPublish(0, Publish{Queues: 1}, 1)
@@ -74,7 +74,7 @@ func TestSpansFormOneTree(t *testing.T) {
 }
 
 func TestPublisherCanDeclineSampling(t *testing.T) {
-	b := (&Recorder{Tracer: new(testTracer), Codecs: &codecs}).NewBatch()
+	b := &Batch{Recorder: &Recorder{Tracer: new(testTracer), Codecs: &codecs}}
 	m := newMessage(headerTraceParent, traceParent+"00")
 	defer m.Release()
 	allocs := testing.AllocsPerRun(10, func() {

@@ -64,7 +64,8 @@ func (s *Span) setQueue(e *Entry) { s.VHost, s.Queue = e.VHost, e.Label }
 // Batch records the spans of one turn, and belongs to that turn's goroutine. It has the contexts of
 // the messages that are being enqueued, indexed in the order of adding. All times are in Unix ms.
 type Batch struct {
-	recorder  *Recorder
+	Recorder *Recorder // may be replaced while the batch is empty
+
 	contexts  []spanContext
 	publishes []openPublish // parallel to contexts, for messages from a client
 	scratch   table.Table
@@ -75,9 +76,6 @@ type openPublish struct {
 	msg    *message.Message // retained; nil unless it is sampled
 	parent SpanID
 }
-
-// NewBatch returns an empty batch.
-func (r *Recorder) NewBatch() *Batch { return &Batch{recorder: r} }
 
 // Empty reports whether no message has been added since Reset.
 func (b *Batch) Empty() bool { return len(b.contexts) == 0 }
@@ -102,10 +100,10 @@ func (b *Batch) BeginPublish(m *message.Message, routed bool) *message.Message {
 	c, valid := b.readContext(m)
 	id := newSpanID()
 	if !valid {
-		if trace := newTraceID(); b.recorder.Tracer.Sample(trace) {
+		if trace := newTraceID(); b.Recorder.Tracer.Sample(trace) {
 			c.trace = trace
 			if routed {
-				m = b.recorder.withContext(m, trace, id)
+				m = b.Recorder.withContext(m, trace, id)
 			}
 		}
 	}
@@ -129,10 +127,10 @@ func (b *Batch) Join(m *message.Message) {
 // Enqueued records that a queue has accepted the sampled message i.
 func (b *Batch) Enqueued(i int, m *message.Message, e Entry, now int64) {
 	s := b.contexts[i].child(StepEnqueue, now)
-	s.ID = e.enqueueSpan(s.Trace, b.recorder.Salt)
+	s.ID = e.enqueueSpan(s.Trace, b.Recorder.Salt)
 	s.setMessage(m)
 	s.setQueue(&e)
-	b.recorder.end(&s)
+	b.Recorder.end(&s)
 }
 
 // Publish is the outcome of a publish. Its fields are those of Span.
@@ -144,14 +142,14 @@ type Publish struct {
 // EndPublish records the publish span of the sampled message i.
 func (b *Batch) EndPublish(i int, p Publish, start int64) {
 	c, m := &b.contexts[i], b.publishes[i].msg
-	props := b.recorder.Codecs[m.Encoding].Properties(m.Props())
+	props := b.Recorder.Codecs[m.Encoding].Properties(m.Props())
 	s := Span{
 		Trace: c.trace, ID: c.parent, Parent: b.publishes[i].parent, State: c.state, Step: StepPublish, Start: start * 1e6,
 		VHost: p.VHost, Client: p.Client, Error: p.Error, Queues: p.Queues,
 		MessageID: props.MessageID, Correlation: props.CorrelationID,
 	}
 	s.setMessage(m)
-	b.recorder.end(&s)
+	b.Recorder.end(&s)
 	m.Release()
 }
 
@@ -168,7 +166,7 @@ func (b *Batch) BeginDeadLetter(m *message.Message, from Entry, reason string, n
 	s.Reason = reason
 	s.Size = len(m.Body())
 	if from.Seq != 0 {
-		s.Parent = from.enqueueSpan(c.trace, b.recorder.Salt)
+		s.Parent = from.enqueueSpan(c.trace, b.Recorder.Salt)
 	}
 	c.parent = s.ID
 	return &s
@@ -178,7 +176,7 @@ func (b *Batch) BeginDeadLetter(m *message.Message, from Entry, reason string, n
 func (b *Batch) EndDeadLetter(s *Span, exchange string, key []byte) {
 	if s != nil {
 		s.Exchange, s.Key = []byte(exchange), key
-		b.recorder.end(s)
+		b.Recorder.end(s)
 	}
 	b.Reset()
 }
@@ -188,7 +186,7 @@ func (b *Batch) readContext(m *message.Message) (c spanContext, valid bool) {
 	if !m.HasHeaders || !bytes.Contains(m.Props(), []byte(headerTraceParent)) {
 		return c, false
 	}
-	b.scratch = b.recorder.Codecs[m.Encoding].Headers(b.scratch[:0], m.Props())
+	b.scratch = b.Recorder.Codecs[m.Encoding].Headers(b.scratch[:0], m.Props())
 	v, _ := b.scratch.Get(headerTraceParent)
 	trace, parent, sampled, valid := headers.ParseTraceParent(v.Str)
 	if sampled {
