@@ -66,6 +66,9 @@ func TestNoReplyIsEarlyOrLate(t *testing.T) {
 			"commit": func(t *rapid.T) {
 				committed += rapid.Uint64Range(1, 4).Draw(t, "advance")
 				replies.Send(committed, &got)
+				if n := replies.Unconfirmed(); n != seq-got.last {
+					t.Fatalf("%d unconfirmed publishes, want %d", n, seq-got.last)
+				}
 				for ; len(model) > 0 && model[0].Pos < committed; model = model[1:] {
 					switch r := model[0]; {
 					case r.Tx:
