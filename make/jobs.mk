@@ -2,9 +2,11 @@
 # what it needs. test/internal/suite/plan.go assigns the Go tests to the jobs.
 
 # The last release.
-PREVIOUS = 942d8bf1
-# ac3322e has an older cluster version, so an upgrade from it also tests a change of that version.
-UPGRADE_FROM = $(PREVIOUS) ac3322e
+PREVIOUS = 613e8ed6
+# The earlier releases have older cluster versions, so an upgrade from them also tests a change of that version.
+UPGRADE_FROM = $(PREVIOUS) 942d8bf1 ac3322e
+# The release whose chart the Kubernetes job upgrades: the first in test/packaging/kube/helm.py.
+CHART_FROM = 942d8bf1
 
 SUITE_JOBS = oracle oracle-next clients sdks race more-clients more-sdks more-race peers integrations clock root
 JOBS       = $(SUITE_JOBS) upgrade allocs platforms packaging kubernetes
@@ -83,9 +85,9 @@ test-packaging: packaging-deps
 ## Check: Upgrades, rollbacks and recovery of the Helm chart on a Kubernetes control plane (needs root)
 test-kubernetes: export PATH := $(CURDIR)/.cache/kubernetes/bin:$(CURDIR)/.cache/packaging/bin:$(PATH)
 test-kubernetes: kubernetes-deps test-binary
-	FIREMQ_BIN=$(TEST_BIN) FIREMQ_PREVIOUS_BIN=$(TEST_BIN)-$(PREVIOUS) \
+	FIREMQ_BIN=$(TEST_BIN) FIREMQ_PREVIOUS_BIN=$(TEST_BIN)-$(CHART_FROM) \
 		.cache/packaging/venv/bin/pytest -q -p no:cacheprovider --tb=short test/packaging/test_chart_operations.py
-kubernetes-deps: .cache/kubernetes/.installed .cache/packaging/.installed .cache/bin/firemq-$(PREVIOUS) iproute2
+kubernetes-deps: .cache/kubernetes/.installed .cache/packaging/.installed .cache/bin/firemq-$(CHART_FROM) iproute2
 	@$(call debian,openssl,openssl)
 
 ## Build: Install the clients and servers of the Go tests
