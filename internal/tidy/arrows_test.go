@@ -123,7 +123,7 @@ var arrows = map[string][]string{
 
 	// Bytes in, broker calls, bytes out; and sockets, which know no protocol.
 	"session":                           {"internal/monotonic", "pool", "internal/forwarded"},
-	"session/internal/sessiontest":      {"pool"},
+	"session/internal/sessiontest":      {"broker", "internal/must", "internal/vfs", "journal", "pool"},
 	"session/internal/driver":           {"internal/admission", "internal/flow", "broker", "broker/auth", "frames/table", "session"},
 	"session/amqp":                      {"broker", "broker/auth", "broker/message", "broker/queue", "frames/amqp", "frames/table", "pool", "session", "session/internal/driver", "session/amqp10"},
 	"session/amqp10":                    {"broker", "broker/auth", "broker/message", "broker/policy", "frames/table", "internal/frames/amqp10", "internal/frames/amqp10/filter", "session/internal/driver", "pool", "route", "session"},

@@ -10,6 +10,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/internal/vfs"
+	"github.com/firemq/firemq/session/internal/sessiontest"
 )
 
 const (
@@ -22,7 +23,7 @@ const (
 func (c *client) bindQueues(declare, bind string) {
 	for i := range fanoutWidth {
 		c.send(fmt.Sprintf(`1 queue.declare queue="q%d" %s`, i, declare), fmt.Sprintf(`1 queue.bind queue="q%d" %s`, i, bind))
-		c.settle()
+		c.out.Settle()
 	}
 	if got := c.got(); len(got) != 2*fanoutWidth {
 		c.t.Fatal(list(got))
@@ -100,7 +101,7 @@ func wideTransaction(t *testing.T, b *broker.Broker, declare string, deliveryMod
 	c.feed(emptyMessages(1, "", "q0", deliveryMode))
 	c.send(`1 basic.get queue="q0"`, "1 tx.select", "1 basic.ack delivery-tag=1")
 	c.feed(emptyMessages(burstSize, "amq.fanout", "", deliveryMode))
-	c.settle()
+	c.out.Settle()
 	c.got()
 	return c
 }
@@ -111,7 +112,7 @@ func TestLargeCommitLeavesTheEventLoop(t *testing.T) {
 		c := wideTransaction(t, b, "", 1)
 		c.s.OnData(encode(t, "1 tx.commit", "2 channel.open"))
 		c.expect()
-		c.settle()
+		c.out.Settle()
 		c.expect("1 tx.commit-ok", "2 channel.open-ok")
 		if n := b.Totals(); n.Ready != burstSize*fanoutWidth || n.Unacked != 0 {
 			t.Fatalf("after the commit: %+v", n)
@@ -120,14 +121,14 @@ func TestLargeCommitLeavesTheEventLoop(t *testing.T) {
 }
 
 func TestLargeCommitWaitsForTheDisk(t *testing.T) {
-	onHeldDisk(t, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
+	sessiontest.OnHeldDisk(t, openBroker, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
 		c := wideTransaction(t, b, "durable", persistent)
 		gate.Shut()
 		c.send("1 tx.commit")
-		c.settle()
+		c.out.Settle()
 		c.expect()
 		gate.Open()
-		c.settle()
+		c.out.Settle()
 		c.expect("1 tx.commit-ok")
 	})
 }
@@ -136,7 +137,7 @@ func TestLargeCommitReportsRefusedMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := wideTransaction(t, newBroker(t), `arguments={x-max-length=I5 x-overflow=S"reject-publish"}`, 1)
 		c.send("1 tx.commit")
-		c.settle()
+		c.out.Settle()
 		if got := c.out.Take(); !bytes.Contains(got, []byte("partial tx completion")) {
 			t.Fatalf("got %q", got)
 		}

@@ -9,19 +9,20 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/vfs"
+	"github.com/firemq/firemq/session/internal/sessiontest"
 )
 
 func TestDeleteOkPrecedesCancel(t *testing.T) {
 	for _, flags := range []string{"", " durable"} {
-		onHeldDisk(t, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
+		sessiontest.OnHeldDisk(t, openBroker, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
 			c := openChannel(t, b, Options{})
 			c.send(`1 queue.declare queue="q"`+flags, `1 basic.consume queue="q" consumer-tag="c"`)
-			c.settle()
+			c.out.Settle()
 			c.got()
 			gate.Shut()
 			c.send(`1 queue.delete queue="q"`)
 			gate.Open()
-			c.settle()
+			c.out.Settle()
 			c.expect("1 queue.delete-ok", `1 basic.cancel consumer-tag="c" no-wait`)
 		})
 	}
@@ -45,7 +46,7 @@ func TestAlarmAdmitsInFlightPublishesOnlyBriefly(t *testing.T) {
 				t.Fatalf("%d messages enqueued, want %d and connection.blocked in:\n%s", n, inFlight, got)
 			}
 			b.SetAlarm(false, false)
-			c.settle()
+			c.out.Settle()
 			if n := b.Totals().Ready; n != inFlight+20 {
 				t.Fatalf("%d messages after the alarm", n)
 			}

@@ -12,7 +12,6 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/amqp/text"
-	"github.com/firemq/firemq/pool"
 	"github.com/firemq/firemq/session/internal/sessiontest"
 )
 
@@ -25,26 +24,9 @@ func newBroker(t testing.TB) *broker.Broker {
 // openBroker is newBroker on a disk, or on none.
 func openBroker(t testing.TB, o broker.Options) *broker.Broker {
 	t.Helper()
-	before := pool.Live()
-	o.Start.VHosts = []string{"/"}
 	o.LoopbackUsers = []string{"guest"}
 	o.Codecs = map[message.Encoding]message.Codec{message.AMQP: amqp.PropertyCodec{}}
-	b, _, err := broker.Open(o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := b.AddFirstUser("guest", "guest"); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := b.Close(); err != nil {
-			t.Error(err)
-		}
-		if n := pool.Live(); n != before {
-			t.Errorf("%d buffers are still lent after the broker closed", n-before)
-		}
-	})
-	return b
+	return sessiontest.OpenBroker(t, o)
 }
 
 // client is the other side of a session.

@@ -11,44 +11,8 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/vfs"
-	"github.com/firemq/firemq/journal"
+	"github.com/firemq/firemq/session/internal/sessiontest"
 )
-
-// onHeldDisk runs a test with a broker on a disk that syncs when the gate is open.
-func onHeldDisk(t *testing.T, test func(t *testing.T, b *broker.Broker, gate *vfs.Gate)) {
-	synctest.Test(t, func(t *testing.T) {
-		gate := new(vfs.Gate)
-		fs := vfs.NewMem()
-		fs.MakeDir("journal")
-		// A journal keeps the size of its segments: small ones are quickly made.
-		j, _, err := journal.Open(journal.Options{FS: fs, Dir: "journal", SegmentBytes: 1 << 16}, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		j.Lock()
-		j.Settle(1<<40, 1, 1)
-		j.Unlock()
-		if err := j.Close(); err != nil {
-			t.Fatal(err)
-		}
-		b := openBroker(t, broker.Options{FS: &vfs.Faults{FS: fs, Check: gate.Check}, JournalDir: "journal"})
-		synctest.Wait()
-		defer gate.Open()
-		test(t, b, gate)
-	})
-}
-
-// settle has everything done that goes on.
-func (c *client) settle() {
-	for {
-		synctest.Wait()
-		n := c.out.Tasks()
-		if n == 0 {
-			return
-		}
-		c.out.Step()
-	}
-}
 
 // The transcripts are the same on a disk that syncs nothing before all that a client sends has come.
 func TestTranscriptsOnAHeldDisk(t *testing.T) {
@@ -58,13 +22,13 @@ func TestTranscriptsOnAHeldDisk(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			onHeldDisk(t, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
+			sessiontest.OnHeldDisk(t, openBroker, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
 				got := play(t, b, string(want), func(c *client, p []byte) {
 					synctest.Wait()
 					gate.Shut()
 					c.feed(p)
 					gate.Open()
-					c.settle()
+					c.out.Settle()
 				})
 				if got != string(want) {
 					t.Error(diff(string(want), got))
@@ -76,7 +40,7 @@ func TestTranscriptsOnAHeldDisk(t *testing.T) {
 
 // What a client sends behind a declare has its answer behind that of the declare, whatever it is.
 func TestAnswersKeepTheirOrder(t *testing.T) {
-	onHeldDisk(t, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
+	sessiontest.OnHeldDisk(t, openBroker, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
 		c := openChannel(t, b, Options{})
 		for _, step := range []struct {
 			what       string
@@ -109,7 +73,7 @@ func TestAnswersKeepTheirOrder(t *testing.T) {
 				t.Errorf("%s: reading goes on", step.what)
 			}
 			gate.Open()
-			c.settle()
+			c.out.Settle()
 			if got := append(early, c.got()...); !slices.Equal(got, step.want) {
 				t.Fatalf("%s: got\n%s\nwant\n%s", step.what, list(got), list(step.want))
 			}
@@ -129,7 +93,7 @@ func TestErrorsOfTwoChannelsWait(t *testing.T) {
 		{[]string{`2 basic.publish immediate`},
 			[]string{`0 connection.close reply-code=540 reply-text="NOT_IMPLEMENTED - immediate=true" class-id=60 method-id=40`}},
 	} {
-		onHeldDisk(t, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
+		sessiontest.OnHeldDisk(t, openBroker, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
 			c := openChannel(t, b, Options{})
 			c.send(`2 channel.open`)
 			c.got()
@@ -140,7 +104,7 @@ func TestErrorsOfTwoChannelsWait(t *testing.T) {
 				t.Fatalf("answered before the disk has it: %q", early)
 			}
 			gate.Open()
-			c.settle()
+			c.out.Settle()
 			want := append([]string{`1 queue.declare-ok queue="a"`, `2 queue.declare-ok queue="b"`}, step.want...)
 			if got := c.got(); !slices.Equal(got, want) {
 				t.Errorf("got\n%s\nwant\n%s", list(got), list(want))
@@ -152,7 +116,7 @@ func TestErrorsOfTwoChannelsWait(t *testing.T) {
 // A malformed frame ends the connection behind the frames that came before it, which were held, and their answers;
 // what comes behind it is dropped.
 func TestMalformedFrameBehindHeldOnes(t *testing.T) {
-	onHeldDisk(t, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
+	sessiontest.OnHeldDisk(t, openBroker, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
 		const (
 			noEnd   = `raw "\x01\x00\x01\x00\x00\x00\x00\x00"`
 			tooLong = `raw "\x01\x00\x01\xff\xff\xff\xff"`
@@ -186,14 +150,14 @@ func TestMalformedFrameBehindHeldOnes(t *testing.T) {
 				t.Errorf("%s: reading goes on", q)
 			}
 			gate.Open()
-			client.settle()
+			client.out.Settle()
 			got := client.got()
 			if len(got) < 2 || !slices.Equal(got[:len(got)-2], c.want) || !strings.Contains(got[len(got)-2], "connection.close reply-code=501") || got[len(got)-1] != "closed" {
 				t.Errorf("%s: got\n%s\nwant\n%s, and 501", q, list(got), list(c.want))
 			}
 			other := openChannel(t, b, Options{})
 			other.send(`1 queue.declare queue="`+q+`.2" passive`, `1 queue.declare queue="never" passive`)
-			other.settle()
+			other.out.Settle()
 			if got := other.got(); len(got) != 2 || got[0] != `1 queue.declare-ok queue="`+q+`.2" message-count=1` || !strings.Contains(got[1], "reply-code=404") {
 				t.Errorf("%s: then\n%s", q, list(got))
 			}
@@ -212,7 +176,7 @@ func TestMalformedFrameBehindSlices(t *testing.T) {
 			want = append(want, fmt.Sprintf(`1 queue.declare-ok queue="q%d"`, i))
 		}
 		c.send(append(lines, `raw "\x01\x00\x01\xff\xff\xff\xff"`)...)
-		c.settle()
+		c.out.Settle()
 		got := c.got()
 		if n := len(got) - 2; n < 0 || !slices.Equal(got[:n], want) || !strings.Contains(got[n], "connection.close reply-code=501") || got[n+1] != "closed" {
 			t.Errorf("%d answers, the last ones %q", len(got), got[max(0, len(got)-3):])
@@ -222,7 +186,7 @@ func TestMalformedFrameBehindSlices(t *testing.T) {
 
 // Publishes and settlements go on behind a declare that waits, and so do more declares.
 func TestDeclaresArePipelined(t *testing.T) {
-	onHeldDisk(t, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
+	sessiontest.OnHeldDisk(t, openBroker, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
 		c := openChannel(t, b, Options{})
 		gate.Shut()
 		var lines, want []string
@@ -241,7 +205,7 @@ func TestDeclaresArePipelined(t *testing.T) {
 		c.expect()
 		before, _ := b.JournalStats()
 		gate.Open()
-		c.settle()
+		c.out.Settle()
 		c.expect(want...)
 		if after, _ := b.JournalStats(); after.Syncs-before.Syncs > 4 {
 			t.Errorf("%d syncs", after.Syncs-before.Syncs)
@@ -251,7 +215,7 @@ func TestDeclaresArePipelined(t *testing.T) {
 
 // A client that goes away while its answers are kept leaves nothing behind.
 func TestLostWhileAnswersAreKept(t *testing.T) {
-	onHeldDisk(t, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
+	sessiontest.OnHeldDisk(t, openBroker, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
 		c := openChannel(t, b, Options{})
 		gate.Shut()
 		c.send(`1 queue.declare queue="q" durable`, `1 basic.qos`, `1 basic.qos`)
@@ -261,7 +225,7 @@ func TestLostWhileAnswersAreKept(t *testing.T) {
 		c.out.Step()
 		c = openChannel(t, b, Options{})
 		c.send(`1 queue.declare queue="q" passive`)
-		c.settle()
+		c.out.Settle()
 		c.expect(`1 queue.declare-ok queue="q"`)
 	})
 }
@@ -273,7 +237,7 @@ func TestManyVerbsComeInSlices(t *testing.T) {
 		b := newBroker(t)
 		sender := openChannel(t, b, Options{})
 		sender.send(`1 queue.declare queue="q"`)
-		sender.settle()
+		sender.out.Settle()
 		sender.expect(`1 queue.declare-ok queue="q"`)
 		<-time.After(time.Minute)
 		for _, flows := range []bool{false, true} {
@@ -292,14 +256,14 @@ func TestManyVerbsComeInSlices(t *testing.T) {
 			if n := b.Totals().Queues; n > 600 || c.out.Paused == 0 {
 				t.Errorf("%d queues after two slices, paused for %x", n, c.out.Paused)
 			}
-			c.settle()
+			c.out.Settle()
 			c.expect(want...)
 			if c.out.Paused != 0 {
 				t.Errorf("still paused for %x", c.out.Paused)
 			}
 			for i := range 1000 {
 				sender.send(fmt.Sprintf(`1 queue.delete queue="q%d" no-wait`, i))
-				sender.settle()
+				sender.out.Settle()
 			}
 			c.lose()
 			<-time.After(time.Minute)

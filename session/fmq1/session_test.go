@@ -41,28 +41,11 @@ func memoryBroker(t testing.TB) *broker.Broker {
 // openBroker is memoryBroker on a disk, or on none.
 func openBroker(t testing.TB, o broker.Options) *broker.Broker {
 	t.Helper()
-	before := pool.Live()
-	o.Start.VHosts = []string{"/"}
 	o.Codecs = map[message.Encoding]message.Codec{message.FMQ1: wire.Codec{}, message.AMQP: amqpCodec{}}
 	if o.Now == nil {
 		o.Now = func() int64 { return 1700000000000 }
 	}
-	b, _, err := broker.Open(o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := b.AddFirstUser("guest", "guest"); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := b.Close(); err != nil {
-			t.Error(err)
-		}
-		if n := pool.Live(); n != before {
-			t.Errorf("%d buffers are still lent after the broker closed", n-before)
-		}
-	})
-	return b
+	return sessiontest.OpenBroker(t, o)
 }
 
 // amqpCodec stands in for another protocol: headers alone, as a field table.

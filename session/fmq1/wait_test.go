@@ -10,43 +10,10 @@ import (
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/internal/vfs"
-	"github.com/firemq/firemq/journal"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/driver"
+	"github.com/firemq/firemq/session/internal/sessiontest"
 )
-
-// onHeldDisk runs a test with a broker on a disk that syncs when the gate is open.
-func onHeldDisk(t *testing.T, test func(t *testing.T, b *broker.Broker, gate *vfs.Gate)) {
-	synctest.Test(t, func(t *testing.T) {
-		gate := new(vfs.Gate)
-		fs := vfs.NewMem()
-		fs.MakeDir("journal")
-		// A journal keeps the size of its segments: small ones are quickly made.
-		j, _, err := journal.Open(journal.Options{FS: fs, Dir: "journal", SegmentBytes: 1 << 16}, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		j.Lock()
-		j.Settle(1<<40, 1, 1)
-		j.Unlock()
-		if err := j.Close(); err != nil {
-			t.Fatal(err)
-		}
-		b := openBroker(t, broker.Options{FS: &vfs.Faults{FS: fs, Check: gate.Check}, JournalDir: "journal"})
-		synctest.Wait()
-		defer gate.Open()
-		test(t, b, gate)
-	})
-}
-
-// settle has everything done that goes on.
-func (l *link) settle() {
-	synctest.Wait()
-	for l.o.Tasks() > 0 {
-		l.o.Run()
-		synctest.Wait()
-	}
-}
 
 // The transcripts are the same on a disk that syncs nothing before all that a client sends has come.
 func TestScenariosOnAHeldDisk(t *testing.T) {
@@ -56,13 +23,13 @@ func TestScenariosOnAHeldDisk(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			onHeldDisk(t, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
+			sessiontest.OnHeldDisk(t, openBroker, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
 				got := play(t, b, string(want), func(l *link, p []byte) {
 					synctest.Wait()
 					gate.Shut()
 					l.feed(p)
 					gate.Open()
-					l.settle()
+					l.o.Settle()
 				})
 				g, w := withoutConfirms(got), withoutConfirms(string(want))
 				for i := range g {
@@ -88,11 +55,11 @@ func withoutConfirms(text string) (lines []string) {
 // Declares, and publishes between them, are carried out while their answers wait; the first request
 // whose answer would overtake them, and what follows it, is not.
 func TestRequestsWaitBehindKeptAnswers(t *testing.T) {
-	onHeldDisk(t, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
+	sessiontest.OnHeldDisk(t, openBroker, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
 		l := newLink(t, b, Options{})
 		l.feed([]byte(wire.Preface))
 		l.feed(parse(t, `hello {"ver":1,"auth":{"mech":"plain","user":"guest","pass":"guest"}}`))
-		l.settle()
+		l.o.Settle()
 		l.o.Take()
 		gate.Shut()
 		var send []byte
@@ -103,17 +70,17 @@ func TestRequestsWaitBehindKeptAnswers(t *testing.T) {
 		}
 		send = append(send, parse(t, `declare_queue {"rid": 301, "name": "q1", "durable": false}`)...)
 		l.feed(send)
-		l.settle()
+		l.o.Settle()
 		if got := b.Totals(); got.Queues != 300 || l.o.Paused != 0 {
 			t.Errorf("%+v while the disk is held, paused for %x", got, l.o.Paused)
 		}
 		l.feed(append(parse(t, `subscribe {"rid": 302, "sub": 1, "queue": "q1", "credit": 1}`), parse(t, `close {}`)...))
-		l.settle()
+		l.o.Settle()
 		if got := show(t, l.o.Take()); len(got) != 0 || l.o.Paused != session.PauseHeld {
 			t.Errorf("got %q before the disk has anything, paused for %x", got, l.o.Paused)
 		}
 		gate.Open()
-		l.settle()
+		l.o.Settle()
 		got := show(t, l.o.Take())
 		want = append(want,
 			`error {"rid":301,"code":406,"msg":"PRECONDITION_FAILED - inequivalent arg 'durable' for queue 'q1' in vhost '/': received 'false' but current is 'true'"}`,
@@ -130,7 +97,7 @@ func TestRequestsWaitBehindKeptAnswers(t *testing.T) {
 // What ends the connection, a malformed frame or a publish out of order, does so behind the frames that came before
 // it, which were held, and their answers; what comes behind it is dropped.
 func TestFatalFaultBehindHeldFrames(t *testing.T) {
-	onHeldDisk(t, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
+	sessiontest.OnHeldDisk(t, openBroker, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
 		for name, c := range map[string]struct {
 			bad  []byte
 			want string
@@ -143,7 +110,7 @@ func TestFatalFaultBehindHeldFrames(t *testing.T) {
 				l := newLink(t, b, Options{})
 				l.feed([]byte(wire.Preface))
 				l.feed(parse(t, `hello {"ver":1,"auth":{"mech":"plain","user":"guest","pass":"guest"}}`))
-				l.settle()
+				l.o.Settle()
 				l.o.Take()
 				gate.Shut()
 				send := parse(t, `declare_queue {"rid": 1, "name": "`+q+`", "durable": true}`)
@@ -156,12 +123,12 @@ func TestFatalFaultBehindHeldFrames(t *testing.T) {
 				never := parse(t, `declare_queue {"rid": 4, "name": "never", "durable": true}`)
 				l.feed(append(append(send, c.bad...), never...))
 				l.feed(never)
-				l.settle()
+				l.o.Settle()
 				if got := show(t, l.o.Take()); len(got) > 0 || l.o.Paused != session.PauseHeld {
 					t.Errorf("%s: got %q before the disk has anything, paused for %x", q, got, l.o.Paused)
 				}
 				gate.Open()
-				l.settle()
+				l.o.Settle()
 				got := show(t, l.o.Take())
 				ok := len(got) == len(want)+1 && l.o.Closed
 				for i := range want {
@@ -183,23 +150,23 @@ func TestFatalFaultBehindHeldFrames(t *testing.T) {
 
 // A partial frame is counted also after the frames before it were held.
 func TestPartialFrameBehindHeldOnesIsCounted(t *testing.T) {
-	onHeldDisk(t, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
+	sessiontest.OnHeldDisk(t, openBroker, func(t *testing.T, b *broker.Broker, gate *vfs.Gate) {
 		l := newLink(t, b, Options{})
 		l.feed([]byte(wire.Preface))
 		l.feed(parse(t, `hello {"ver":1,"auth":{"mech":"plain","user":"guest","pass":"guest"}}`))
-		l.settle()
+		l.o.Settle()
 		gate.Shut()
 		l.feed(parse(t, `declare_queue {"rid": 1, "name": "q", "durable": true}`))
 		l.feed(parse(t, `get {"rid": 2, "queue": "q"}`))
 		part := append([]byte{0, 1, 0, 0, byte(wire.OpPublish), 0, 0, 0, 1, 0x80}, make([]byte, 40_000)...)
 		l.feed(part)
-		l.settle()
+		l.o.Settle()
 		_, held := l.s.peer.Buffered()
 		if held == 0 || !l.s.peer.Waiting() {
 			t.Fatalf("%d bytes are counted, waits %t", held, l.s.peer.Waiting())
 		}
 		gate.Open()
-		l.settle()
+		l.o.Settle()
 		if _, n := l.s.peer.Buffered(); l.s.peer.Waiting() || n != held {
 			t.Errorf("%d bytes are counted instead of %d, waits %t", n, held, l.s.peer.Waiting())
 		}

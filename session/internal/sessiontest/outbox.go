@@ -1,4 +1,4 @@
-// Package sessiontest has the transport in memory that the tests of all protocols use.
+// Package sessiontest has the transport in memory and the brokers that the protocols' tests share.
 package sessiontest
 
 import (
@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"testing/synctest"
 
 	"github.com/firemq/firemq/pool"
 )
@@ -144,6 +145,15 @@ func (o *Outbox) Step() {
 func (o *Outbox) Run() {
 	for o.Tasks() > 0 {
 		o.Step()
+	}
+}
+
+// Settle runs tasks until the session and the broker are idle. It needs a synctest bubble.
+func (o *Outbox) Settle() {
+	synctest.Wait()
+	for o.Tasks() > 0 {
+		o.Step()
+		synctest.Wait()
 	}
 }
 
