@@ -7,10 +7,8 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
-	"os/signal"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/firemq/firemq/bench"
@@ -271,13 +269,6 @@ func (l limits) check(rep *bench.Report) error {
 		return fmt.Errorf("p99 of %s is %s, above --max-p99 %s", of, p99.Round(time.Microsecond), l.p99)
 	}
 	return nil
-}
-
-// interruptible ends with the first Ctrl-C or SIGTERM; the second ends the process.
-func interruptible(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // from here on signals do again what they do by default
-	return ctx, stop
 }
 
 // embeddedStop bounds the end of a broker that bench started.

@@ -129,16 +129,6 @@ func cell(row map[string]any, path string) string {
 	return printable(string(p))
 }
 
-// printable keeps what somebody named a queue from moving the cursor.
-func printable(s string) string {
-	return strings.Map(func(r rune) rune {
-		if r < ' ' || r == 0x7f || r >= 0x80 && r < 0xa0 {
-			return '?'
-		}
-		return r
-	}, s)
-}
-
 // lists are the verbs of list: the path, whether it is of one vhost, and the columns.
 var lists = map[string]struct {
 	path    string

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
+	"github.com/firemq/firemq/cmd/firemq/internal/console"
 	"github.com/firemq/firemq/internal/misspelt"
 )
 
@@ -154,10 +155,12 @@ func (e *usageError) Error() string { return e.text }
 
 func usagef(format string, args ...any) error { return &usageError{fmt.Sprintf(format, args...)} }
 
-// oneLine keeps an error's text on one line, whatever it quotes.
-func oneLine(err error) string {
-	return strings.Join(strings.FieldsFunc(err.Error(), func(r rune) bool { return r == '\n' || r == '\r' }), "; ")
-}
+// Short names for package console.
+var (
+	printable     = console.Printable
+	oneLine       = console.OneLine
+	interruptible = console.Interruptible
+)
 
 // noArgs, and argsBetween for commands with arguments, count the arguments.
 func noArgs(c *cobra.Command, args []string) error {

@@ -189,7 +189,13 @@ var arrows = map[string][]string{
 	"bench/plot":    {},
 	"bench/paired":  {"frames/table", "internal/testca", "bench", "bench/plot", "internal/ports", "internal/procgroup", "frames/amqp", "internal/frames/mqtt"},
 	"bench/profile": {"bench", "server"},
-	"cmd/firemq":    {"broker/policy", "internal/apiclient", "internal/listeners", "internal/frames/amqp10", "internal/frames/chunk", "internal/frames/stream", "internal/linkdef", "internal/backup", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/nodefiles", "cmd/firemq/internal/rabbitmqadmin", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
+	"cmd/firemq":    {"broker/policy", "internal/apiclient", "internal/listeners", "cmd/firemq/internal/console", "cmd/firemq/internal/migrate", "internal/linkdef", "internal/backup", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/nodefiles", "cmd/firemq/internal/rabbitmqadmin", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
+
+	"cmd/firemq/internal/console": {},
+	"cmd/firemq/internal/migrate": {
+		"cmd/firemq/internal/console", "internal/apiclient", "internal/frames/amqp10", "internal/frames/chunk",
+		"internal/frames/stream", "internal/linkdef", "mgmt/api",
+	},
 
 	// What checks clients.
 	"conformance":            {"internal/testca", "internal/ports", "frames/fmq1", "internal/websocket"},
@@ -312,7 +318,7 @@ var homes = map[string][]string{
 	"go.opentelemetry.io/proto/otlp":          {"tracing"},
 	"go.etcd.io/raft/v3":                      {"internal/cluster/wal", "internal/cluster"},
 	"google.golang.org/protobuf":              {"internal/cluster/wal", "internal/cluster", "tracing"},
-	"github.com/rabbitmq/amqp091-go":          {"cmd/firemq", "conformance", "examples/go/amqp_hello", "examples/go/stream_replay", "bench/paired"},
+	"github.com/rabbitmq/amqp091-go":          {"cmd/firemq", "cmd/firemq/internal/migrate", "conformance", "examples/go/amqp_hello", "examples/go/stream_replay", "bench/paired"},
 	"github.com/pierrec/lz4/v4":               {"internal/frames/chunk", "internal/frames/kafka", "internal/frames/kafka/kafkatest"},
 	"github.com/golang/snappy":                {"internal/frames/kafka", "internal/frames/kafka/kafkatest"},
 	"github.com/twmb/franz-go/pkg/kmsg":       {"server/internal/kafkarelay", "session/kafka/internal/kafkagroup", "session/kafka", "internal/frames/kafka/kafkatest", "bench/paired"},

@@ -1,4 +1,4 @@
-package main
+package migrate
 
 import (
 	"bytes"
@@ -16,11 +16,11 @@ var errSameBroker = errors.New("the source and the destination are the same brok
 // so it looks for the source's AMQP connection at the destination. That connection is open whenever
 // there is a queue to move.
 func (m *migration) checkDistinct(ctx context.Context) error {
-	client, err := m.connect()
+	client, _, err := m.command.Destination()
 	if err != nil {
 		return err
 	}
-	if client.URL == baseURL(m.source.base) && !client.UsesSocket(ctx) {
+	if client.URL == m.source.apiURL() && !client.UsesSocket(ctx) {
 		return errSameBroker
 	}
 	if m.source.link == nil {

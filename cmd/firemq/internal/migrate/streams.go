@@ -1,4 +1,4 @@
-package main
+package migrate
 
 import (
 	"bytes"
@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/firemq/firemq/cmd/firemq/internal/console"
 	wire "github.com/firemq/firemq/internal/frames/stream"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/mgmt/api"
@@ -53,17 +54,16 @@ func (e *streamEndpoint) resolve(flagName string, base url.URL, broker *brokerOv
 
 // findStreamListeners logs in to FireMQ as RabbitMQ's user, which is copied with its permissions.
 func (m *migration) findStreamListeners(ctx context.Context, own *brokerOverview) error {
-	client, err := m.connect()
+	client, management, err := m.command.Destination()
 	if err != nil {
 		return err
 	}
-	management := m.base
 	dest := url.URL{Scheme: "amqp", Host: management.Host, User: m.source.amqp.User}
 	if management.Scheme == "https" {
 		dest.Scheme = "amqps"
 	}
 	if !client.UsesSocket(ctx) && dest.User.Username() == m.self { // that user keeps its FireMQ password
-		dest.User = cmp.Or(management.User, url.UserPassword(m.user, m.pass))
+		dest.User = management.User
 	}
 	return cmp.Or(m.fromStream.resolve("--from-stream", *m.source.amqp, &m.source.overview), m.toStream.resolve("--to-stream", dest, own))
 }
@@ -103,7 +103,7 @@ func (m *migration) planStream(ctx context.Context, q *migratedQueue) error {
 func (m *migration) hasOtherContent(q *migratedQueue) (bool, error) {
 	var existing struct{ Messages int }
 	err := m.request("GET", api.Path("queues", q.VHost, q.Name)+"?columns=messages", nil, &existing)
-	if isNotFound(err) || err == nil && existing.Messages == 0 {
+	if m.command.IsNotFound(err) || err == nil && existing.Messages == 0 {
 		return false, nil
 	}
 	tracking, err := m.call("GET", api.Path("stream", q.VHost, q.Name, "tracking"), nil)
@@ -114,7 +114,7 @@ func (m *migration) copyStreams(ctx context.Context) error {
 	if m.report.Streams == nil {
 		return nil
 	}
-	ctx, stop := interruptible(ctx)
+	ctx, stop := console.Interruptible(ctx)
 	defer stop()
 	copied, failed := int64(0), 0
 	for _, q := range m.report.Streams {
@@ -131,12 +131,12 @@ func (m *migration) copyStreams(ctx context.Context) error {
 	if failed > 0 {
 		return fmt.Errorf("%d of %d streams were not copied completely: fix the problems above and run the command again", failed, len(m.report.Streams))
 	}
-	return m.say("%d stream messages copied", copied)
+	return m.command.Say("%d stream messages copied", copied)
 }
 
 // copyStream retries until the stream has made no progress for the timeout.
 func (m *migration) copyStream(ctx context.Context, q *migratedQueue) (copied int64, err error) {
-	s := &streamCopy{migratedQueue: q, filterProperty: m.filterProperty, last: -1}
+	s := &streamCopy{migratedQueue: q, filterProperty: m.o.FilterProperty, last: -1}
 	s.from, err = linkdef.ParseURI(withVHost(*m.fromStream.url, q.VHost))
 	if err != nil {
 		return 0, err
@@ -152,7 +152,7 @@ func (m *migration) copyStream(ctx context.Context, q *migratedQueue) (copied in
 	shown := q.progressed
 	s.progress = func() {
 		if time.Since(shown) >= logEvery {
-			fmt.Fprintf(m.t.err, "%s: copied %d messages\n", q, s.copied)
+			fmt.Fprintf(m.o.Err, "%s: copied %d messages\n", q, s.copied)
 			shown = time.Now()
 		}
 	}
@@ -162,14 +162,14 @@ func (m *migration) copyStream(ctx context.Context, q *migratedQueue) (copied in
 			break
 		}
 		m.printProblem(q, err)
-		if time.Since(q.progressed) > m.timeout {
-			err = fmt.Errorf("no progress for %s", m.timeout)
+		if time.Since(q.progressed) > m.o.Timeout {
+			err = fmt.Errorf("no progress for %s", m.o.Timeout)
 			break
 		}
 		time.Sleep(migrationPoll)
 	}
 	if s.hasGap {
-		fmt.Fprintf(m.t.err, "warning: %s: RabbitMQ's retention removed messages before they were copied, so the copy has a gap\n", q)
+		fmt.Fprintf(m.o.Err, "warning: %s: RabbitMQ's retention removed messages before they were copied, so the copy has a gap\n", q)
 	}
 	return s.copied, err
 }
@@ -189,6 +189,6 @@ func isFinal(err error) bool {
 func (m *migration) printProblem(q *migratedQueue, err error) {
 	if err.Error() != q.problem {
 		q.problem = err.Error()
-		fmt.Fprintf(m.t.err, "%s: %s\n", q, printable(oneLine(err)))
+		fmt.Fprintf(m.o.Err, "%s: %s\n", q, console.Printable(console.OneLine(err)))
 	}
 }

@@ -1,7 +1,14 @@
-package main
+// Package migrate implements "firemq migrate", which copies a running RabbitMQ broker into FireMQ.
+//
+// A migration changes nothing until its report is confirmed. It then imports the definitions, moves
+// the messages of queues with shovels that run in FireMQ, and copies streams over the stream protocol.
+// RabbitMQ removes a message only after FireMQ has confirmed it. All progress is stored in the two
+// brokers, so another run resumes an interrupted one.
+package migrate
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,24 +17,19 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/spf13/cobra"
-
+	"github.com/firemq/firemq/cmd/firemq/internal/console"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
-// migration copies a RabbitMQ broker into the FireMQ broker that ctl selects.
+// migration is the state of one Run.
 type migration struct {
-	*ctl
-	source  migrationSource
-	pattern string
-	timeout time.Duration
+	o       Options
+	command Command
+	calls   context.Context // of requests to FireMQ, which must outlast an interruption to stop the shovels
 
+	source               migrationSource
 	fromStream, toStream streamEndpoint
-	filterProperty       string
-
-	yes, dryRun, definitionsOnly, messagesOnly, withShovels bool
 
 	self     string         // the FireMQ user
 	document map[string]any // the definitions to import
@@ -41,49 +43,27 @@ type migrationReport struct {
 	Streams []*migratedQueue `json:"streams,omitempty"`
 }
 
-func newMigrate(t terminal) *cobra.Command {
-	m := &migration{ctl: &ctl{t: t}}
-	c := m.verb("migrate", "Copy the definitions of a running RabbitMQ and move its messages", func([]string) error { return m.run() })
-	c.Long = `Migrate prints a compatibility report for a running RabbitMQ broker and asks for confirmation.
-It then copies the definitions to FireMQ, moves the queued messages with shovels, and copies streams.
-
-RabbitMQ removes a message only after FireMQ has confirmed it. To resume after an interruption,
-run the command again. Both users need the administrator tag.`
-	c.Example = `  firemq migrate --from http://admin:secret@rabbit:15672 --dry-run
-  firemq migrate --from http://admin:secret@rabbit:15672`
-	f := c.Flags()
-	f.SortFlags = false
-	f.StringVar(&m.source.url, "from", "", "RabbitMQ's management `URL`, with user and password")
-	withEnv(f, "from")
-	f.StringVar(&m.source.amqpURL, "from-amqp", "", "RabbitMQ's AMQP `URI` (default: its listener on the host of --from)")
-	f.StringVar(&m.fromStream.flag, "from-stream", "", "RabbitMQ's stream protocol `URI` (default: its listener on the AMQP host)")
-	f.StringVar(&m.toStream.flag, "to-stream", "", "FireMQ's stream protocol `URI` (default: its listener, as RabbitMQ's user)")
-	f.StringVar(&m.filterProperty, "stream-filter-property", "", "the application `property` with the filter value of stream protocol messages, or none")
-	f.BoolVar(&m.dryRun, "dry-run", false, "print the report and change nothing")
-	f.BoolVarP(&m.yes, "yes", "y", false, "do not ask for confirmation")
-	f.BoolVar(&m.definitionsOnly, "definitions-only", false, "move no messages")
-	f.BoolVar(&m.messagesOnly, "messages-only", false, "copy no definitions")
-	f.BoolVar(&m.withShovels, "with-shovels", false, "also copy RabbitMQ's shovels, which start immediately")
-	f.StringVar(&m.vhost, "vhost", "", "move only the messages in this virtual host")
-	f.StringVar(&m.pattern, "queues", "", "move only the messages of queues that match this `regexp`")
-	f.DurationVar(&m.timeout, "timeout", 5*time.Minute, "fail if a queue makes no progress for this long")
-	c.MarkFlagsMutuallyExclusive("messages-only", "definitions-only")
-	c.MarkFlagsMutuallyExclusive("messages-only", "with-shovels")
-	m.addConnectionFlags(c)
-	return c
+// Run plans a migration, prints its report, and carries it out once it is confirmed.
+func Run(ctx context.Context, command Command, o Options) error {
+	m := &migration{
+		o: o, command: command, calls: ctx,
+		source:     migrationSource{url: o.From, amqpURL: o.FromAMQP},
+		fromStream: streamEndpoint{flag: o.FromStream},
+		toStream:   streamEndpoint{flag: o.ToStream},
+	}
+	return m.run(ctx)
 }
 
-func (m *migration) run() error {
-	selected, err := regexp.Compile(m.pattern)
+func (m *migration) run(ctx context.Context) error {
+	selected, err := regexp.Compile(m.o.Queues)
 	if err != nil {
 		return usagef("--queues: %s", err)
 	}
-	if m.timeout <= 0 {
+	if m.o.Timeout <= 0 {
 		return usagef("--timeout must be positive")
 	}
-	ctx := m.c.Context()
 	defer m.source.close()
-	if err := m.source.open(ctx, &m.tls); err != nil {
+	if err := m.source.open(ctx, m.command); err != nil {
 		return err
 	}
 	if err := m.planDefinitions(ctx); err != nil {
@@ -92,7 +72,7 @@ func (m *migration) run() error {
 	if err := m.checkListeners(ctx); err != nil {
 		return err
 	}
-	if !m.definitionsOnly {
+	if !m.o.DefinitionsOnly {
 		if err := m.planMessages(ctx, selected); err != nil {
 			return err
 		}
@@ -101,17 +81,17 @@ func (m *migration) run() error {
 		return err
 	}
 	m.checkMQTT()
-	if err := m.printReport(); err != nil || m.dryRun {
+	if err := m.printReport(); err != nil || m.o.DryRun {
 		return err
 	}
-	if !m.yes && !m.confirmed() {
+	if !m.o.Yes && !m.confirmed() {
 		return errors.New("nothing was changed: answer yes, or use --yes")
 	}
-	if !m.messagesOnly {
+	if !m.o.MessagesOnly {
 		if _, err := m.call("POST", api.Path("definitions"), m.document); err != nil {
 			return fmt.Errorf("import the definitions: %w", err)
 		}
-		if err := m.say("definitions copied"); err != nil || m.definitionsOnly {
+		if err := m.command.Say("definitions copied"); err != nil || m.o.DefinitionsOnly {
 			return err
 		}
 	}
@@ -120,6 +100,10 @@ func (m *migration) run() error {
 		return err
 	}
 	return errors.Join(err, m.copyStreams(ctx))
+}
+
+func (m *migration) call(method, path string, body any) ([]byte, error) {
+	return m.command.Call(m.calls, method, path, body)
 }
 
 // request calls FireMQ's API and decodes the response.
@@ -152,7 +136,7 @@ func (m *migration) planDefinitions(ctx context.Context) error {
 		return errors.New("the FireMQ user needs the tag administrator")
 	}
 	m.self = self.Name
-	if m.messagesOnly {
+	if m.o.MessagesOnly {
 		return nil
 	}
 	if err := m.source.get(ctx, api.Path("definitions"), &m.document); err != nil {
@@ -165,7 +149,7 @@ func (m *migration) planDefinitions(ctx context.Context) error {
 	m.keepClusterName()
 	m.omit("global_parameters", "name", "internal_cluster_id")
 	keptUser, shovels := m.omit("users", "name", self.Name) > 0, 0
-	if !m.withShovels {
+	if !m.o.WithShovels {
 		shovels = m.omit("parameters", "component", "shovel")
 	}
 	if err := m.request("POST", api.Path("check-definitions"), m.document, &m.report.ImportReport); err != nil {
@@ -216,8 +200,8 @@ func (m *migration) planMessages(ctx context.Context, selected *regexp.Regexp) e
 		AutoDelete        bool `json:"auto_delete"`
 	}
 	path := api.Path("queues")
-	if m.vhost != "" {
-		path = api.Path("queues", m.vhost)
+	if m.o.VHost != "" {
+		path = api.Path("queues", m.o.VHost)
 	}
 	if err := m.source.get(ctx, path+"?disable_stats=true", &all); err != nil {
 		return err
@@ -256,12 +240,12 @@ func (m *migration) planMessages(ctx context.Context, selected *regexp.Regexp) e
 
 func (m *migration) printReport() error {
 	r := m.report
-	if m.asJSON {
-		return json.NewEncoder(m.t.out).Encode(r)
+	if m.o.JSON {
+		return json.NewEncoder(m.o.Out).Encode(r)
 	}
 	o := m.source.overview
-	p := fmt.Appendf(nil, "Source: %s\n", printable(o.ClusterName+", version "+o.Version))
-	if !m.messagesOnly {
+	p := fmt.Appendf(nil, "Source: %s\n", console.Printable(o.ClusterName+", version "+o.Version))
+	if !m.o.MessagesOnly {
 		p = append(p, "Definitions to copy:\n"...)
 	}
 	for _, section := range slices.Sorted(maps.Keys(r.Objects)) {
@@ -281,22 +265,23 @@ func (m *migration) printReport() error {
 		p = fmt.Appendf(p, "%10d  %s\n", q.Messages, q)
 	}
 	for _, text := range r.Warnings {
-		p = fmt.Appendln(p, "warning:", printable(text))
+		p = fmt.Appendln(p, "warning:", console.Printable(text))
 	}
 	for _, text := range r.Notes {
-		p = fmt.Appendln(p, "note:", printable(text))
+		p = fmt.Appendln(p, "note:", console.Printable(text))
 	}
-	return m.raw(p)
+	_, err := fmt.Fprintf(m.o.Out, "%s\n", bytes.TrimSpace(p))
+	return err
 }
 
 func (m *migration) confirmed() bool {
-	if !m.messagesOnly {
-		fmt.Fprintln(m.t.err, "FireMQ's users, permissions and policies with the same names will be replaced.")
+	if !m.o.MessagesOnly {
+		fmt.Fprintln(m.o.Err, "FireMQ's users, permissions and policies with the same names will be replaced.")
 	}
-	if !m.definitionsOnly {
-		fmt.Fprintln(m.t.err, "The messages of queues will be removed from RabbitMQ.")
+	if !m.o.DefinitionsOnly {
+		fmt.Fprintln(m.o.Err, "The messages of queues will be removed from RabbitMQ.")
 	}
-	fmt.Fprint(m.t.err, "Continue? [y/N] ")
-	answer, _ := bufio.NewReader(m.t.in).ReadString('\n') // no answer declines
+	fmt.Fprint(m.o.Err, "Continue? [y/N] ")
+	answer, _ := bufio.NewReader(m.o.In).ReadString('\n') // no answer declines
 	return slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(answer)))
 }

@@ -1,4 +1,4 @@
-package main
+package migrate
 
 import (
 	"cmp"
@@ -11,6 +11,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -18,6 +19,8 @@ import (
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/mgmt/api"
 )
+
+const requestTimeout = 2 * time.Minute
 
 // migrationSource reads the broker that is being migrated. It acknowledges no message.
 type migrationSource struct {
@@ -50,7 +53,7 @@ func (o *brokerOverview) port(protocol string) int {
 	return 0
 }
 
-func (s *migrationSource) open(ctx context.Context, secure *clientTLS) (err error) {
+func (s *migrationSource) open(ctx context.Context, command Command) (err error) {
 	s.base, err = url.Parse(s.url)
 	if err != nil || s.base.User == nil || s.base.Host == "" || s.base.Scheme != "http" && s.base.Scheme != "https" {
 		return usagef("set --from to http://USER:PASSWORD@HOST:15672 or https://..., with special characters percent-encoded")
@@ -62,7 +65,8 @@ func (s *migrationSource) open(ctx context.Context, secure *clientTLS) (err erro
 			return usagef("--from-amqp needs a host and no vhost; select a vhost with --vhost")
 		}
 	}
-	if s.http, err = secure.httpClient(); err != nil {
+	s.http, err = command.HTTPClient()
+	if err != nil {
 		return err
 	}
 	if err := s.get(ctx, api.Path("overview"), &s.overview); err != nil {
@@ -80,11 +84,16 @@ func (s *migrationSource) open(ctx context.Context, secure *clientTLS) (err erro
 	return nil
 }
 
+// apiURL omits the password.
+func (s *migrationSource) apiURL() string {
+	return s.base.Scheme + "://" + s.base.Host + strings.TrimSuffix(s.base.EscapedPath(), "/")
+}
+
 func (s *migrationSource) get(ctx context.Context, path string, into any) error {
-	ctx, cancel := context.WithTimeout(ctx, ctlTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	password, _ := s.base.User.Password()
-	client := apiclient.Client{URL: baseURL(s.base), User: s.base.User.Username(), Password: password, HTTP: s.http}
+	client := apiclient.Client{URL: s.apiURL(), User: s.base.User.Username(), Password: password, HTTP: s.http}
 	address := client.URL + path
 	body, _, err := client.Do(ctx, apiclient.Request{Method: "GET", Path: path})
 	if _, ok := errors.AsType[*apiclient.Unreachable](err); ok {

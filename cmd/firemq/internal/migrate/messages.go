@@ -1,14 +1,14 @@
-package main
+package migrate
 
 import (
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"time"
 
+	"github.com/firemq/firemq/cmd/firemq/internal/console"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -40,7 +40,7 @@ func (q *migratedQueue) String() string {
 	if q.stream {
 		kind = "stream"
 	}
-	return fmt.Sprintf("%s '%s' in vhost '%s'", kind, printable(q.Name), printable(q.VHost))
+	return fmt.Sprintf("%s '%s' in vhost '%s'", kind, console.Printable(q.Name), console.Printable(q.VHost))
 }
 
 func (q *migratedQueue) shovel() string {
@@ -59,16 +59,11 @@ func (m *migration) totals() (total, left int) {
 	return total, left
 }
 
-func isNotFound(err error) bool {
-	r, ok := errors.AsType[*refusal](err)
-	return ok && r.status == http.StatusNotFound
-}
-
 func (m *migration) moveMessages(ctx context.Context) error {
-	ctx, stop := interruptible(ctx)
+	ctx, stop := console.Interruptible(ctx)
 	defer stop()
 	erase, interval := "", logEvery
-	if isTerminal(m.t.err) {
+	if m.o.IsTerminal {
 		erase, interval = "\r\x1b[K", 0
 	}
 	open, failed, shown := slices.Clone(m.queues), 0, time.Now()
@@ -76,12 +71,12 @@ func (m *migration) moveMessages(ctx context.Context) error {
 		for i := 0; i < min(len(open), parallelQueues) && ctx.Err() == nil; i++ {
 			q := open[i]
 			done, err := m.advance(ctx, q)
-			if !done && time.Since(q.progressed) > m.timeout {
-				done, err = true, errors.Join(fmt.Errorf("no progress for %s", m.timeout), err, m.stopShovel(q))
+			if !done && time.Since(q.progressed) > m.o.Timeout {
+				done, err = true, errors.Join(fmt.Errorf("no progress for %s", m.o.Timeout), err, m.stopShovel(q))
 			}
 			if err != nil && err.Error() != q.problem && ctx.Err() == nil {
 				q.problem = err.Error()
-				fmt.Fprintf(m.t.err, "%s%s: %s\n", erase, q, printable(oneLine(err)))
+				fmt.Fprintf(m.o.Err, "%s%s: %s\n", erase, q, console.Printable(console.OneLine(err)))
 			}
 			if done {
 				if open, i = slices.Delete(open, i, i+1), i-1; err != nil {
@@ -93,17 +88,17 @@ func (m *migration) moveMessages(ctx context.Context) error {
 			break
 		}
 		if total, left := m.totals(); time.Since(shown) >= interval {
-			fmt.Fprintf(m.t.err, "%smoved %d of %d messages (%d%%)", erase, total-left, total, 100*(total-left)/max(total, 1))
+			fmt.Fprintf(m.o.Err, "%smoved %d of %d messages (%d%%)", erase, total-left, total, 100*(total-left)/max(total, 1))
 			if shown = time.Now(); erase == "" {
-				fmt.Fprintln(m.t.err)
+				fmt.Fprintln(m.o.Err)
 			}
 		}
 		time.Sleep(migrationPoll)
 	}
-	fmt.Fprint(m.t.err, erase)
+	fmt.Fprint(m.o.Err, erase)
 	if len(open) > 0 {
 		err := errInterrupted
-		m.c.SetContext(context.WithoutCancel(ctx))
+		m.calls = context.WithoutCancel(ctx)
 		for _, q := range open[:min(len(open), parallelQueues)] {
 			err = errors.Join(err, m.stopShovel(q))
 		}
@@ -113,7 +108,7 @@ func (m *migration) moveMessages(ctx context.Context) error {
 		return fmt.Errorf("%d of %d queues were not moved completely: fix the problems above and run the command again", failed, len(m.queues))
 	}
 	total, _ := m.totals()
-	return m.say("%d messages moved", total)
+	return m.command.Say("%d messages moved", total)
 }
 
 // advance checks a queue and starts its shovel if necessary. An error is final only with done.
@@ -125,7 +120,7 @@ func (m *migration) advance(ctx context.Context, q *migratedQueue) (done bool, _
 	var status api.Shovel
 	err := m.request("GET", q.statusPath(), nil, &status)
 	active := err == nil
-	if !active && !isNotFound(err) {
+	if !active && !m.command.IsNotFound(err) {
 		return false, err
 	}
 	counts, err := m.source.inspect(ctx, q)
@@ -152,7 +147,7 @@ func (m *migration) advance(ctx context.Context, q *migratedQueue) (done bool, _
 		return true, errors.New("messages keep arriving; stop the publishers, and check that FireMQ reaches the same RabbitMQ")
 	}
 	if _, err := m.call("GET", api.Path("queues", q.VHost, q.Name)+"?columns=name", nil); err != nil {
-		return isNotFound(err), fmt.Errorf("on FireMQ: %w", err)
+		return m.command.IsNotFound(err), fmt.Errorf("on FireMQ: %w", err)
 	}
 	// This also updates the credentials in a shovel of an earlier run.
 	_, err = m.call("PUT", api.Path("parameters", "shovel", q.VHost, q.shovel()), map[string]any{"value": map[string]any{
@@ -167,8 +162,8 @@ func (m *migration) advance(ctx context.Context, q *migratedQueue) (done bool, _
 }
 
 func (m *migration) stopShovel(q *migratedQueue) error {
-	if _, err := m.call("DELETE", q.statusPath(), nil); err != nil && !isNotFound(err) {
-		return fmt.Errorf("shovel %s may still be running: %w", printable(q.shovel()), err)
+	if _, err := m.call("DELETE", q.statusPath(), nil); err != nil && !m.command.IsNotFound(err) {
+		return fmt.Errorf("shovel %s may still be running: %w", console.Printable(q.shovel()), err)
 	}
 	return nil
 }
