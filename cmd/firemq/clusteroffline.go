@@ -99,7 +99,8 @@ func checkMember(t terminal, dir string) error {
 	}
 	if len(found.Problems) > 0 {
 		return errors.New("the node's data is damaged: start it to copy the damaged parts from its peers. " +
-			"If it cannot start and the other nodes are healthy, give it an empty data directory")
+			"If it cannot start, keep this directory. With a healthy majority of other nodes, give the node an empty data directory. " +
+			"Otherwise, as in a cluster of one or two, restore a backup or run firemq cluster recover")
 	}
 	_, err = fmt.Fprintln(t.out, "No damage.")
 	return err

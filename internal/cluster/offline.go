@@ -200,7 +200,6 @@ func Check(dir string) (f Findings, err error) {
 		return f, nil
 	}
 	d := found.disk
-	f.Files = len(d.durable.Files)
 	// Files of the state may be unsynced or deleted, and the log says which ones.
 	reached := d.durable.Index
 	var ahead [][]byte
@@ -214,9 +213,10 @@ func Check(dir string) (f Findings, err error) {
 		}
 	}
 	if d.discarded.Load() > reached {
-		f.Notes = append(f.Notes, "the files were not checked, because the node is catching up and has deleted outdated ones")
+		f.Notes = append(f.Notes, "the files were not checked, because the readable log does not say which ones the node has deleted")
 		return f, nil
 	}
+	f.Files = len(d.durable.Files)
 	d.store.Reset(replica.Remaining(d.durable.Files, ahead))
 	for _, amended := range replica.Sort(d.store.Amended()) {
 		if amended.Lost > 0 {

@@ -19,7 +19,7 @@ type Entry struct {
 
 // Preview is the effect that the suspect ones among some entries would have.
 type Preview struct {
-	// Harmful is the first entry from which on the files may differ from the real ones, or 0.
+	// Harmful is the first entry after which the files may differ from the real ones, or 0.
 	Harmful uint64
 	// Cleared is the last entry before Harmful that removes a file with suspect data, or 0.
 	Cleared uint64
