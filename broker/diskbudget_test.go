@@ -83,6 +83,8 @@ func (m *budgetModel) purge(name string) {
 	m.commit()
 	_, e := m.PurgeQueue(name)
 	m.ok(e)
+	m.end()
+	<-m.Purged() // like a client: until then, a crash can undo the rest of a large purge
 	m.commit()
 	clear(m.held[name])
 }
