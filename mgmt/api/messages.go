@@ -8,6 +8,8 @@ type Browse struct {
 	Scanned  int       `json:"scanned"`
 
 	Stream *StreamPage `json:"stream,omitempty"`
+	// Selection ties an action on the page's sequence numbers to this run of this queue.
+	Selection string `json:"selection,omitempty"`
 }
 
 // Browsed is one message as it is in its queue. Ages are in ms, times in Unix ms.
@@ -87,6 +89,11 @@ type Transferred struct {
 	Scanned int    `json:"scanned"`
 	Cursor  string `json:"cursor"` // where to go on
 	More    bool   `json:"more"`   // there may be messages behind it
+
+	// Dropped counts the messages that destinations dropped or dead-lettered under "allow_drops".
+	Dropped int `json:"dropped"`
+	// Selection identifies the messages that existed when the action or its preview began.
+	Selection string `json:"selection,omitempty"`
 }
 
 // PurgedHeader holds the number of removed messages in the response to a purge.
