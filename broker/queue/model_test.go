@@ -23,6 +23,7 @@ type model struct {
 	consumers []*modelConsumer // in order of registration
 	active    *modelConsumer
 	transit   bool
+	offered   bool    // see Queue.offerFirst
 	arrivals  []uint8 // the priorities of those in transit, as they came
 	stranded  bool    // a message died that found those in transit before it and no more room
 	beyond    []Entry // those in transit that found no room, since the last change of limits
@@ -188,6 +189,9 @@ func (m *model) delayedBytes() (n int64) {
 }
 
 func (m *model) over(extra int, size int64) bool {
+	if m.offered && len(m.takers()) > 0 {
+		return false
+	}
 	return m.cfg.MaxLength != None && int64(len(m.ready)+extra) > m.cfg.MaxLength ||
 		m.cfg.MaxBytes != None && m.bytes()+size > m.cfg.MaxBytes
 }
@@ -265,6 +269,7 @@ func (m *model) enter(e Entry, now int64) []Dead {
 	if m.transit {
 		return nil
 	}
+	m.offered = m.offered || e.Due != 0
 	limit := sweep
 	dead := m.trim(&limit)
 	if limit = sweep; len(dead) > 0 || len(m.ready) == 1 {
@@ -511,7 +516,7 @@ func testModel(t *testing.T) {
 								left -= len(gone)
 							}
 						}
-						m.transit = false
+						m.transit, m.offered = false, false
 						for dead = append(dead, m.expire(now, &left)...); left > 0; dead = append(dead, m.expire(now, &left)...) {
 							one := 1
 							gone := m.trim(&one)
@@ -580,6 +585,7 @@ func testModel(t *testing.T) {
 				if len(got) > 0 || more != wantMore {
 					t.Fatalf("deliveries too many: %+v; more %v, want %v", got, more, wantMore)
 				}
+				m.offered = m.offered && len(m.ready) > 0
 				if m.stranded && len(m.ready) == 0 {
 					m.stranded = false
 					m.park()
@@ -618,6 +624,7 @@ func testModel(t *testing.T) {
 
 				e.Redelivered = true
 				e.Deliveries++
+				m.offered = m.offered || m.cfg.OfferFirst
 				var dead []Dead
 				switch {
 				case m.cfg.DeliveryLimit != None && int64(e.Deliveries) > m.cfg.DeliveryLimit:

@@ -44,6 +44,8 @@
 // batch is published before it is dispatched. So a run of messages that found the queue empty
 // and a consumer ready is in transit: it leaves in publish order, whatever the priorities, and neither
 // expires nor is dropped until Dispatch finds that no consumer takes it after all.
+//
+// Messages that come back or become due have the same protection from the length limits: see offerFirst.
 package queue
 
 import (
@@ -83,7 +85,8 @@ type Config struct {
 	OfferFirst bool
 	// Quorum selects the priorities, requeue order and consumer takeover of quorum queues.
 	Quorum bool
-	// StrictPriorities gives a quorum queue one level for each priority, as in RabbitMQ 4.3.
+	// StrictPriorities gives a quorum queue one level for each priority, as in RabbitMQ 4.3. Messages
+	// expire at the head of every level.
 	StrictPriorities bool
 	// FreeReturns keeps requeues that are not failures from counting toward the delivery limit.
 	FreeReturns   bool
@@ -234,7 +237,8 @@ type Queue struct {
 	// stranded: a message died because consumers had room only for those in transit before it. Once these are
 	// handed out, the consumers have lost a turn to it.
 	stranded bool
-	retried  bool // see HasRetried
+	retried  bool   // see HasRetried
+	grace    uint16 // publishes until the limits apply again; see offerFirst
 	cfg      Config
 	ready    ready
 
@@ -350,6 +354,9 @@ func (q *Queue) Publish(m *message.Message, journaled bool, now int64, out *Effe
 	q.ready.push(&e)
 	q.noteExpiry(&e)
 	if !transit {
+		if q.grace > 0 {
+			q.grace--
+		}
 		q.fit(now, out)
 	}
 	q.checkNow()
@@ -359,8 +366,7 @@ func (q *Queue) Publish(m *message.Message, journaled bool, now int64, out *Effe
 // yield removes expired heads, which take nobody's place, until a message of size bytes that was refused fits in, and
 // says whether that one, if it becomes ready at once, is in transit.
 func (q *Queue) yield(size int64, atOnce bool, now int64, out *Effects) (fits, transit bool) {
-	for q.due(now) {
-		q.die(Expired, out)
+	for q.expire(now, 1, out) > 0 {
 		transit = atOnce && q.arrives()
 		if !q.refuses(size, transit) {
 			return true, transit
@@ -438,6 +444,10 @@ func (q *Queue) replay(now int64, out *Effects) (dead int) {
 // it came alone.
 func (q *Queue) fit(now int64, out *Effects) {
 	q.offer()
+	// The timer can be late, and expired messages of one level must not push out those of another.
+	if q.cfg.StrictPriorities && q.over() && q.expire(now, sweep, out) == sweep {
+		return
+	}
 	if q.trim(sweep, out) > 0 || q.ready.n == 1 {
 		q.expire(now, sweep, out)
 	}
@@ -502,6 +512,7 @@ func (q *Queue) ripen(now int64, limit int, out *Effects) (n int) {
 		q.ready.ripen(&e)
 		q.noteExpiry(&e)
 		if !q.transit {
+			q.offerFirst()
 			q.fit(now, out)
 		}
 	}
@@ -554,6 +565,7 @@ func (q *Queue) refuses(size int64, transit bool) bool {
 }
 
 // over says whether the ready messages and waiting retries exceed a limit that drops from the head.
+// It is false while consumers get the first offer.
 func (q *Queue) over() bool {
 	if q.cfg.MaxLength < 0 && q.cfg.MaxBytes < 0 || q.cfg.Overflow != DropHead || q.ready.n == 0 {
 		return false
@@ -562,6 +574,9 @@ func (q *Queue) over() bool {
 }
 
 func (q *Queue) exceedsLimits() bool {
+	if q.grace > 0 && q.consumers.takers > 0 {
+		return false
+	}
 	n, bytes := q.Retries()
 	return q.cfg.MaxLength >= 0 && int64(q.ready.n+n) > q.cfg.MaxLength ||
 		q.cfg.MaxBytes >= 0 && q.ready.bytes+bytes > q.cfg.MaxBytes
@@ -730,7 +745,7 @@ func (q *Queue) dispatch(now int64, committed uint64, limit int, out *Effects) (
 			if q.transit && q.ready.levels != nil && q.ready.n <= left && q.over() {
 				left -= q.replay(now, out)
 			}
-			q.transit = false
+			q.transit, q.grace = false, 0
 			for left -= q.expire(now, left, out); left > 0 && q.over(); left -= q.expire(now, left, out) {
 				q.die(MaxLen, out)
 				left--
@@ -773,6 +788,9 @@ func (q *Queue) dispatch(now int64, committed uint64, limit int, out *Effects) (
 		q.consumers.took(c)
 		left--
 	}
+	if q.ready.n == 0 {
+		q.grace = 0
+	}
 	if q.stranded && q.ready.n == 0 {
 		q.stranded = false
 		q.consumers.passOver()
@@ -810,7 +828,7 @@ func (q *Queue) prepareHead(now int64, out *Effects) bool {
 	if q.delays != nil {
 		q.ripen(now, sweep, out)
 	}
-	expiring := q.expire(now, sweep, out) == sweep && q.due(now)
+	expiring := q.expire(now, sweep, out) == sweep && q.ready.n > 0 && q.head().expired(now)
 	q.checkNow()
 	return !expiring && q.ready.n > 0
 }
@@ -858,19 +876,19 @@ func (q *Queue) settle(c *Consumer, e *Entry) {
 	}
 }
 
-// due says whether the head has expired.
+// due says whether a head has expired.
 func (q *Queue) due(now int64) bool {
 	if q.ready.n == 0 || q.transit {
 		return false
 	}
-	at := q.ready.head().Expiry
+	at := q.ready.firstExpiry()
 	return at != 0 && at <= now
 }
 
 // expire removes at most limit expired heads.
 func (q *Queue) expire(now int64, limit int, out *Effects) (expired int) {
 	for expired < limit && q.due(now) {
-		q.die(Expired, out)
+		out.Dead = append(out.Dead, Dead{Entry: q.ready.takeExpired(now), Reason: Expired})
 		expired++
 	}
 	return expired
@@ -912,7 +930,7 @@ func (q *Queue) headExpiry() int64 {
 	case q.over():
 		return 1
 	}
-	return earliest(q.ready.head().Expiry, q.nextExpunge())
+	return earliest(q.ready.firstExpiry(), q.nextExpunge())
 }
 
 // Reconfigure applies new limits (a policy changed): at once to what is ready, 1,024 messages at

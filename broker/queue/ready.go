@@ -72,6 +72,37 @@ func (r *ready) pop() {
 	r.take(r.levels.next())
 }
 
+// firstExpiry returns when the head expires, or 0 for never. With strict priorities, the head of
+// every level counts. It may be called while n > 0.
+func (r *ready) firstExpiry() (at int64) {
+	ls := r.levels
+	switch {
+	case ls == nil:
+		return r.plain.head().Expiry
+	case !ls.strict:
+		return r.head().Expiry
+	}
+	for used := ls.used[0]; used != 0; used &= used - 1 {
+		at = earliest(at, ls.all[bits.TrailingZeros64(used)].head().Expiry)
+	}
+	return at
+}
+
+// takeExpired removes the expired head of the highest level. firstExpiry must have passed.
+func (r *ready) takeExpired(now int64) Entry {
+	if e := *r.head(); e.expired(now) {
+		r.pop()
+		return e
+	}
+	for p := r.levels.top - 1; ; p-- {
+		if l := r.levels.all[p]; l != nil && !l.empty() && l.head().expired(now) {
+			e := *l.head()
+			r.take(p)
+			return e
+		}
+	}
+}
+
 // take removes the first message of priority p, in a queue with priorities.
 func (r *ready) take(p int) {
 	l := r.levels.all[p]

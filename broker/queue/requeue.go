@@ -31,6 +31,9 @@ func (q *Queue) RequeueFor(c *Consumer, e Entry, cause Cause, now int64, out *Ef
 	delayed := cause.RetryAt > now
 	e.Redelivered, e.Priority = true, q.requeueLevel(&e, cause.Nacked && !delayed)
 	e.countRequeue(cause.Failed, cause.Failed || !q.cfg.FreeReturns)
+	if waiting, _ := q.Retries(); q.cfg.OfferFirst || delayed || waiting > 0 {
+		q.offerFirst()
+	}
 	switch {
 	case q.cfg.DeliveryLimit != None && int64(e.Deliveries) > q.cfg.DeliveryLimit:
 		out.Dead = append(out.Dead, Dead{Entry: e, Reason: DeliveryLimit})
@@ -45,6 +48,16 @@ func (q *Queue) RequeueFor(c *Consumer, e Entry, cause Cause, now int64, out *Ef
 	return e.State()
 }
 
+// offerFirst suspends the DropHead limits until Dispatch has emptied the queue or run out of consumers.
+// Dispatch can wait for the disk, and a timer, publish, ack or policy change in between would drop
+// messages that a consumer is waiting for. Publishers could outrun the disk forever, so the limits
+// also apply again after as many publishes as one trim can drop.
+func (q *Queue) offerFirst() {
+	if q.grace == 0 {
+		q.grace = sweep
+	}
+}
+
 // readmit prepares the queue for an entry that comes back. It returns false if the entry has died.
 func (q *Queue) readmit(e *Entry, now int64, out *Effects) bool {
 	if q.ready.n == 0 || !q.transit {
@@ -53,7 +66,7 @@ func (q *Queue) readmit(e *Entry, now int64, out *Effects) bool {
 	}
 	// Messages in transit count as delivered already, so e meets an empty queue.
 	reason, dies := q.doom(e, now)
-	if q.cfg.OfferFirst {
+	if q.cfg.OfferFirst || e.Retried {
 		reason, dies = Expired, e.expired(now)
 	}
 	if dies {
@@ -72,6 +85,7 @@ func (q *Queue) Reclaim(c *Consumer, e Entry) {
 	q.settle(c, &e)
 	e.Redelivered, e.Priority = true, q.requeueLevel(&e, false)
 	q.transit = false
+	q.offerFirst()
 	q.reinsert(&e)
 	q.checkNow()
 }
@@ -91,6 +105,7 @@ const maxHeadRetries = 16 << 10
 
 // endRetry makes a retry ready, before the messages that were never delivered.
 func (q *Queue) endRetry(e *Entry, now int64, out *Effects) {
+	q.offerFirst()
 	switch {
 	case !q.readmit(e, now, out):
 	case q.cfg.Quorum || q.ready.levelOf(e).openBack(e.rank()):
