@@ -138,8 +138,10 @@ func (t *turn) finishDeadLetter(d *deadItem, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.limbo--
+	purged := e.Death != 0 && q.retryPurged
 	if e.Death != 0 {
 		q.retrying--
+		q.retryPurged = purged && q.retrying > 0
 	}
 	switch {
 	case err == nil:
@@ -149,6 +151,8 @@ func (t *turn) finishDeadLetter(d *deadItem, err error) {
 		q.remove(t, e, Removal(d.Reason))
 	case q.deleted:
 		q.remove(t, e, RemovedQueueDeleted)
+	case purged:
+		q.remove(t, e, RemovedPurged)
 	case !q.removeIfCorrupt(t, e, err):
 		q.retainDeadLetter(t, &d.Dead, err)
 	}
@@ -194,16 +198,21 @@ var reasons = [...]string{
 	queue.Rejected: "rejected", queue.Expired: "expired", queue.MaxLen: "maxlen", queue.DeliveryLimit: "delivery_limit",
 }
 
-// deadLetter publishes one message to its queue's dead-letter exchange. An error means that the
-// queue must keep the message. Under the at-most-once strategy a missing or full target is not an error.
-func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
-	b, q := t.b, d.q
-	m := d.Entry.Msg
+// deadRoute is where a dead letter goes, and with which properties.
+type deadRoute struct {
+	queues     []*Queue
+	key, blind []byte
+	properties *table.Properties
+	deaths     int
+}
+
+// routeDeadLetter routes a loaded message with the given settings, which have a dead-letter exchange.
+func routeDeadLetter(d *deadItem, s *policy.Settings, now int64) (deadRoute, error) {
+	b, q, m := d.q.b, d.q, d.Entry.Msg
 	p, err := b.properties(m)
 	if err != nil {
-		return fmt.Errorf("decode message properties: %w", err)
+		return deadRoute{}, fmt.Errorf("decode message properties: %w", err)
 	}
-	exchange := *s.DeadLetterExchange
 	seen := append([][]byte{m.Key()}, headers.CCKeys(p.Headers)...)
 	keys, blind := seen, m.Blind()
 	if s.DeadLetterKey != nil {
@@ -213,20 +222,28 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 	} else if len(blind) > 0 {
 		keys = append(slices.Clip(seen), headers.BCCKeys(m)...)
 	}
-	deaths := headers.AddDeath(&p, headers.Death{Reason: reasons[d.Reason], Queue: q.name, Exchange: string(m.Exchange()), Keys: seen, Seconds: t.now / 1000}, headers.OwnDeaths(&m.Attributes))
+	deaths := headers.AddDeath(&p, headers.Death{Reason: reasons[d.Reason], Queue: q.name, Exchange: string(m.Exchange()), Keys: seen, Seconds: now / 1000}, headers.OwnDeaths(&m.Attributes))
 
-	b.topo.RLock()
-	v := b.topo.vhosts[q.vhost]
-	b.topo.RUnlock()
-	if v == nil {
-		return nil
+	var queues []*Queue
+	if v := b.findVHost(q.vhost); v != nil {
+		queues, _ = b.routes.RouteKeys(nil, v.name, *s.DeadLetterExchange, keys, republished{decoded{&p}, b, v})
 	}
-	queues, _ := b.routes.RouteKeys(nil, v.name, exchange, keys, republished{decoded{&p}, b, v})
-	kept := queues[:0]
-	for _, to := range queues {
-		if d.Reason == queue.Rejected || !headers.Cycle(deaths, to.name) {
-			kept = append(kept, to)
-		}
+	if d.Reason != queue.Rejected {
+		queues = slices.DeleteFunc(queues, func(to *Queue) bool { return headers.Cycle(deaths, to.name) })
+	}
+	return deadRoute{queues, keys[0], blind, &p, len(deaths)}, nil
+}
+
+// deadLetter publishes one message to its queue's dead-letter exchange. An error means that the
+// queue must keep the message. Under the at-most-once strategy a missing or full target is not an error.
+func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
+	route, err := routeDeadLetter(d, s, t.now)
+	if err != nil {
+		return err
+	}
+	b, m, exchange, kept := t.b, d.Entry.Msg, *s.DeadLetterExchange, route.queues
+	if len(kept) == 0 && !b.HasVHost(d.q.vhost) {
+		return nil
 	}
 	if s.AtLeastOnce() {
 		if err := checkTargets(kept, exchange, len(m.Body())); err != nil {
@@ -237,11 +254,11 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 		t.reportDrop(d)
 		return nil
 	}
-	props := b.reencode(m, &p)
+	props := b.reencode(m, route.properties)
 	a := m.Attributes
 	a.HasHeaders, a.Delay = true, 0
-	headers.SetOwnDeaths(&a, len(deaths))
-	out := message.NewBlind(a, []byte(exchange), keys[0], blind, props, len(m.Body()))
+	headers.SetOwnDeaths(&a, route.deaths)
+	out := message.NewBlind(a, []byte(exchange), route.key, route.blind, props, len(m.Body()))
 	copy(out.Body(), m.Body())
 	pub := publish{msg: out, queues: kept, dead: true}
 	if !t.reservePublish(&pub) {
@@ -259,7 +276,7 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 	}
 	b.enqueue(t, []publish{pub})
 	if b.opt.Tracer != nil {
-		t.tracing().EndDeadLetter(span, exchange, keys[0])
+		t.tracing().EndDeadLetter(span, exchange, route.key)
 	}
 	switch {
 	case !s.AtLeastOnce():

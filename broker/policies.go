@@ -1,10 +1,8 @@
 package broker
 
 import (
-	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
-	"github.com/firemq/firemq/internal/dataformat"
 )
 
 // governing returns the policies that apply to one object. The topology lock must be held.
@@ -46,83 +44,20 @@ func (q *Queue) Ignored() []string {
 // exists: queues over a new limit shrink, leases and expiries start. Any goroutine, no lock held.
 // Errors: NotFound (the vhost), PreconditionFailed (a cluster node is too old for one of its keys).
 func (b *Broker) PutPolicy(d PolicyDef) *Error {
-	err := b.requireFormat(dataformat.Federation)
-	if err != nil && federates(d.Policy) {
-		return refuse(PreconditionFailed, "cannot set policy '%s': %v", d.Name, err)
+	u := NewPolicyUpdate(b)
+	if e := u.Put(d); e != nil {
+		return e
 	}
-	if err := b.requireFormat(dataformat.Cleanup); err != nil && d.Policy != nil && policy.SetsCompaction(d.Definition) {
-		return refuse(PreconditionFailed, "cannot set policy '%s': %v", d.Name, err)
-	}
-	if err := b.requireFormat(dataformat.RabbitMQ43); err != nil && d.Policy != nil && d.NeedsFormat10() {
-		return refuse(PreconditionFailed, "cannot set policy '%s': %v", d.Name, err)
-	}
-	if !b.changePolicy(&change{Op: catalog.OpPutPolicy, VHost: d.VHost, Policy: catalog.PutPolicy(d)}) {
-		return refuse(NotFound, "vhost %s not found", d.VHost)
-	}
-	if ignored := d.Ignored(); len(ignored) > 0 {
-		b.log.Warn("policy has keys without effect", "policy", d.Name, "vhost", d.VHost, "ignored", ignored)
-	}
-	return nil
+	return u.Run(nil)
 }
 
 // DeletePolicy takes a policy away from what it applied to. Error: NotFound.
 func (b *Broker) DeletePolicy(vhost, name string, operator bool) *Error {
-	if !b.changePolicy(&change{Op: catalog.OpDeletePolicy, VHost: vhost, Policy: &catalog.PolicyChange{Name: name, Operator: operator}}) {
-		return refuse(NotFound, "no policy '%s' in vhost '%s'", name, vhost)
+	u := NewPolicyUpdate(b)
+	if e := u.Delete(vhost, name, operator); e != nil {
+		return e
 	}
-	return nil
-}
-
-// changePolicy commits c and reconfigures the vhost's queues. It reports whether anything changed.
-func (b *Broker) changePolicy(c *change) bool {
-	b.topo.Lock()
-	if _, err := b.topo.commit(c); err != nil || !c.Local.changed {
-		b.topo.Unlock()
-		return false
-	}
-	v := b.topo.vhosts[c.VHost]
-	b.topo.Unlock()
-	b.applyPolicy(v, c.Policy)
-	b.federationChanged()
-	return true
-}
-
-// applyPolicy reconfigures the exchanges and queues that a changed policy affects. No lock is held.
-func (b *Broker) applyPolicy(v *VHost, c *catalog.PolicyChange) {
-	var exchanges []*liveExchange
-	var governing []Governing
-	var queues []*Queue
-	b.topo.RLock()
-	reading := &pacer{lock: b.topo.RLocker()}
-	for _, x := range v.exchanges {
-		exchanges = append(exchanges, x)
-		governing = append(governing, x.governing)
-		reading.count()
-	}
-	for _, q := range v.queues {
-		queues = append(queues, q)
-		reading.count()
-	}
-	b.topo.RUnlock()
-
-	var p pacer
-	for i, x := range exchanges {
-		if c.Affects(&governing[i], policy.Exchanges, x.Name, b.Extensions()) {
-			b.topo.Lock()
-			if v.exchanges[x.Name] == x {
-				b.topo.governExchange(v, x)
-			}
-			b.topo.Unlock()
-		}
-		p.count()
-	}
-	for _, q := range queues {
-		s := q.settings.Load()
-		if c.Affects(&s.Governing, policy.Target(s.Type), q.name, b.Extensions()) {
-			q.applyPolicies(v)
-		}
-		p.count()
-	}
+	return u.Run(nil)
 }
 
 // Policies lists all policies and operator policies.
@@ -151,12 +86,20 @@ func (b *Broker) listPolicies() (list []PolicyDef) {
 }
 
 // applyPolicies gives q the settings of its vhost's current policies. No lock is held.
-func (q *Queue) applyPolicies(v *VHost) {
+func (q *Queue) applyPolicies(v *VHost) { applyPoliciesUnless(q, v, nil) }
+
+// applyPoliciesUnless is applyPolicies, unless postpone is set and returns true for the new settings.
+func applyPoliciesUnless(q *Queue, v *VHost, postpone func(*Queue, *effective) bool) (applied bool) {
 	t := q.b.newTurn()
 	defer t.free()
 	q.b.topo.RLock() // so that the last of several concurrent changes wins
 	defer q.b.topo.RUnlock()
-	q.reconfigure(t, v.settingsOf(q))
+	s := v.settingsOf(q)
+	if postpone != nil && postpone(q, s) {
+		return false
+	}
+	q.reconfigure(t, s)
+	return true
 }
 
 // reconfigure applies new settings at once.

@@ -47,9 +47,13 @@ func (b *Broker) recover() (Recovery, error) {
 	if !b.store.Durable() {
 		return Recovery{}, nil
 	}
+	b.restarted = stats.Recovered.Records > 0 || !stats.Recovered.Clean || r.replay.UsedCheckpoint()
 	rec := Recovery{Notices: r.notices, Bytes: stats.Recovered.Bytes, Restored: r.replay.UsedCheckpoint()}
 	for _, q := range r.queues {
 		r.install(q)
+		if b.restarted && !(r.replay.StoppedCleanly() && r.replay.UsedCheckpoint()) {
+			q.numbering.ShiftFrom(q.sm.NextSeq())
+		}
 		rec.Messages += q.persistent
 		if !isHidden(q.name) {
 			rec.Queues++

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/firemq/firemq/broker/internal/browse"
 	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/internal/queuestate"
 	"github.com/firemq/firemq/broker/internal/store"
@@ -340,6 +341,10 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 	} else if b.store.Durable() {
 		q.id = transientIDs + t.transientQueues
 		t.transientQueues++
+	}
+	q.numbering = browse.NewNumbering()
+	if !q.durable && b.restarted { // the previous run may have had a queue of this name
+		q.numbering.ShiftFrom(1)
 	}
 	if q.id != 0 {
 		t.byID[q.id] = q

@@ -10,7 +10,7 @@ import (
 )
 
 // auditedFields are the body fields that an audit line shows. Any other field may hold a secret.
-var auditedFields = []string{"action", "users", "tags", "configure", "write", "read", "pattern", "level", "node", "topic_filter", "discard", "to", "topic", "partition", "dry_run"}
+var auditedFields = []string{"action", "users", "tags", "configure", "write", "read", "pattern", "level", "node", "topic_filter", "discard", "to", "topic", "partition", "dry_run", "allow_drops"}
 
 // auditedReads are the prefixes of routes that reveal password hashes, messages or process state.
 var auditedReads = []string{"/backup", "/definitions", "/all-configuration", "/pprof"}
@@ -28,7 +28,7 @@ var userEvents = map[string]string{
 // handleAudited runs the handler and audits its success. Every authenticated write except a publish
 // is audited, so a new route needs no code for it.
 func (r *request) handleAudited() error {
-	err := r.handler(r)
+	err := r.handleReviewed()
 	sensitive := slices.ContainsFunc(auditedReads, func(p string) bool { return strings.HasPrefix(r.path, p) })
 	if err != nil || r.user == nil || !r.writes() && !sensitive || strings.HasSuffix(r.path, "/publish") {
 		return err

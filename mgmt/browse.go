@@ -63,7 +63,7 @@ func (r *request) browseWith(browse browser, a *broker.Browse, g *getter) error 
 			return bad
 		}
 		page.Scanned, page.More = p.Scanned, p.More
-		page.Cursor = p.Next.String()
+		page.Cursor, page.Selection = p.Next.String(), p.Selection.String()
 		page.Stream = streamPageOf(p.Stream)
 		return r.ok(page)
 	})

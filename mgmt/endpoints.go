@@ -4,7 +4,7 @@ import "github.com/firemq/firemq/broker"
 
 // endpoints is the API: each path, who may use it, and what carries it out. GET /api lists them.
 func endpoints() []endpoint {
-	return []endpoint{
+	return withPreviews([]endpoint{
 		{path: "/index.html", local: true, level: public, get: index},
 		{path: "/overview", level: member, get: overview},
 		{path: "/whoami", local: true, level: member, get: whoami},
@@ -49,30 +49,34 @@ func endpoints() []endpoint {
 
 		{path: "/exchanges", level: member, get: listExchanges},
 		{path: "/exchanges/{vhost}", level: vhostUser, get: listExchanges},
-		{path: "/exchanges/{vhost}/{exchange}", level: vhostUser, write: vhostUser, get: getExchange, put: putExchange, delete: deleteExchange},
+		{path: "/exchanges/{vhost}/{exchange}", level: vhostUser, write: vhostUser, get: getExchange, put: putExchange, delete: deleteExchange, destructive: onDelete},
 		{path: "/exchanges/{vhost}/{exchange}/bindings/source", level: vhostUser, get: listBindingsFrom},
 		{path: "/exchanges/{vhost}/{exchange}/bindings/destination", level: vhostUser, get: listBindingsTo},
-		{path: "/exchanges/{vhost}/{exchange}/contents", write: vhostUser, delete: purgeHeld},
+		{path: "/exchanges/{vhost}/{exchange}/contents", write: vhostUser, delete: purgeHeld, destructive: onDelete},
 		{path: "/exchanges/{vhost}/{exchange}/messages", level: vhostUser, get: browseHeld},
 		{path: "/exchanges/{vhost}/{exchange}/publish", write: vhostUser, large: true, post: publish},
 
 		{path: "/queues", level: member, get: listQueues},
 		{path: "/queues/detailed", level: member, get: listQueues},
 		{path: "/queues/{vhost}", level: vhostUser, get: listQueues},
-		{path: "/queues/{vhost}/{queue}", level: vhostUser, write: vhostUser, get: getQueue, put: putQueue, delete: deleteQueue},
+		{path: "/queues/{vhost}/{queue}", level: vhostUser, write: vhostUser, get: getQueue, put: putQueue, delete: deleteQueue, destructive: onDelete},
 		{path: "/queues/{vhost}/{queue}/bindings", level: vhostUser, get: listQueueBindings},
-		{path: "/queues/{vhost}/{queue}/contents", write: vhostUser, delete: purgeQueue},
+		{path: "/queues/{vhost}/{queue}/contents", write: vhostUser, delete: purgeQueue, destructive: onDelete},
 		{path: "/queues/{vhost}/{queue}/messages", level: vhostUser, get: browseMessages},
-		{path: "/queues/{vhost}/{queue}/messages/copy", write: vhostUser, post: transfer(broker.Copy)},
-		{path: "/queues/{vhost}/{queue}/messages/move", write: vhostUser, post: transfer(broker.Move)},
-		{path: "/queues/{vhost}/{queue}/messages/delete", write: vhostUser, post: transfer(broker.Delete)},
-		{path: "/queues/{vhost}/{queue}/messages/replay", write: vhostUser, post: transfer(broker.Replay)},
+		{path: "/queues/{vhost}/{queue}/messages/copy", write: vhostUser, post: transfer(broker.Copy), destructive: onPost},
+		{path: "/queues/{vhost}/{queue}/messages/move", write: vhostUser, post: transfer(broker.Move), destructive: onPost},
+		{path: "/queues/{vhost}/{queue}/messages/delete", write: vhostUser, post: transfer(broker.Delete), destructive: onPost},
+		{path: "/queues/{vhost}/{queue}/messages/replay", write: vhostUser, post: transfer(broker.Replay), destructive: onPost},
 		{path: "/queues/{vhost}/{queue}/retries/release", write: vhostUser, post: releaseRetries},
 		{path: "/queues/{vhost}/{queue}/pause", write: vhostUser, put: pauseQueue(true)},
 		{path: "/queues/{vhost}/{queue}/resume", write: vhostUser, put: pauseQueue(false)},
 		{path: "/queues/{vhost}/{queue}/unacked", level: vhostUser, get: listUnacked},
 		{path: "/queues/{vhost}/{queue}/get", write: vhostUser, post: getMessages},
 		{path: "/queues/{vhost}/{queue}/actions", write: administrator, post: queueActions},
+
+		{path: "/inventory/{vhost}", level: vhostUser, get: getVHostInventory},
+		{path: "/inventory/{vhost}/queues/{queue}", level: vhostUser, get: getQueueInventory},
+		{path: "/inventory/{vhost}/exchanges/{exchange}", level: vhostUser, get: getExchangeInventory},
 
 		{path: "/stream/connections", level: member, get: listStreamConnections},
 		{path: "/stream/connections/{vhost}", level: vhostUser, get: listStreamConnections},
@@ -86,7 +90,7 @@ func endpoints() []endpoint {
 		{path: "/stream/publishers/{vhost}/{queue}", level: vhostUser, get: listStreamPublishers},
 		{path: "/stream/super-streams", level: member, get: listSuperStreams},
 		{path: "/stream/super-streams/{vhost}", level: vhostUser, get: listSuperStreams},
-		{path: "/stream/super-streams/{vhost}/{name}", level: vhostUser, write: vhostUser, get: getSuperStream, put: putSuperStream, delete: deleteSuperStream},
+		{path: "/stream/super-streams/{vhost}/{name}", level: vhostUser, write: vhostUser, get: getSuperStream, put: putSuperStream, delete: deleteSuperStream, destructive: onDelete},
 		{path: "/stream/{vhost}/{queue}/tracking", level: vhostUser, get: getStreamTracking},
 		{path: "/stream/{vhost}/{queue}/offsets/{name}", write: vhostUser, put: putStreamOffset},
 
@@ -102,7 +106,7 @@ func endpoints() []endpoint {
 		{path: "/mqtt/sessions/{vhost}", level: vhostReader, get: listMQTTSessions},
 		{path: "/mqtt/sessions/{vhost}/{client_id}", level: vhostReader, get: getMQTTSession},
 		{path: "/mqtt/retained/{vhost}", level: vhostUser, get: listRetained},
-		{path: "/mqtt/retained/{vhost}/delete", write: vhostUser, large: true, post: deleteRetained},
+		{path: "/mqtt/retained/{vhost}/delete", write: vhostUser, large: true, post: deleteRetained, destructive: onPost},
 
 		{path: "/bindings", level: member, get: listBindings},
 		{path: "/bindings/{vhost}", level: vhostUser, get: listBindings},
@@ -110,7 +114,7 @@ func endpoints() []endpoint {
 		{path: "/bindings/{vhost}/e/{exchange}/{type}/{destination}/{props}", level: vhostUser, write: vhostUser, get: getBinding, delete: deleteBinding},
 
 		{path: "/vhosts", level: member, get: listVHosts},
-		{path: "/vhosts/{vhost}", level: administrator, write: administrator, get: getVHost, put: putVHost, delete: deleteVHost},
+		{path: "/vhosts/{vhost}", level: administrator, write: administrator, get: getVHost, put: putVHost, delete: deleteVHost, destructive: onDelete},
 		{path: "/vhosts/{vhost}/deletion/protection", write: administrator, post: protectVHost(true), delete: protectVHost(false)},
 		{path: "/vhosts/{vhost}/start/{node}", write: administrator, post: startVHost},
 		{path: "/vhost-limits", level: member, get: listVHostLimits},
@@ -118,10 +122,10 @@ func endpoints() []endpoint {
 		{path: "/vhost-limits/{vhost}/{limit}", write: administrator, typed: true, put: putVHostLimit, delete: deleteVHostLimit},
 		{path: "/policies", level: member, get: listPolicies(false)},
 		{path: "/policies/{vhost}", level: vhostUser, get: listPolicies(false)},
-		{path: "/policies/{vhost}/{name}", level: vhostPolicy, write: vhostPolicy, get: getPolicy(false), put: putPolicy(false), delete: deletePolicy(false)},
+		{path: "/policies/{vhost}/{name}", level: vhostPolicy, write: vhostPolicy, get: getPolicy(false), put: putPolicy(false), delete: deletePolicy(false), destructive: onPut | onDelete},
 		{path: "/operator-policies", level: member, get: listPolicies(true)},
 		{path: "/operator-policies/{vhost}", level: vhostUser, get: listPolicies(true)},
-		{path: "/operator-policies/{vhost}/{name}", level: administrator, write: administrator, typed: true, get: getPolicy(true), put: putPolicy(true), delete: deletePolicy(true)},
+		{path: "/operator-policies/{vhost}/{name}", level: administrator, write: administrator, typed: true, get: getPolicy(true), put: putPolicy(true), delete: deletePolicy(true), destructive: onPut | onDelete},
 		{path: "/parameters", level: policymaker, get: listParameters},
 		{path: "/parameters/{component}", level: policymaker, get: listParameters},
 		{path: "/parameters/{component}/{vhost}", level: vhostPolicy, get: listParameters},
@@ -142,11 +146,11 @@ func endpoints() []endpoint {
 
 		{path: "/backup", write: administrator, post: postBackup},
 		{path: "/losses", write: administrator, delete: deleteLosses},
-		{path: "/definitions", level: administrator, write: administrator, definitions: true, get: exportAll, post: importAll},
+		{path: "/definitions", level: administrator, write: administrator, definitions: true, get: exportAll, post: importAll, destructive: onPost},
 		{path: "/check-definitions", level: administrator, write: administrator, definitions: true, post: importAll},
 		{path: "/check-definitions/{vhost}", level: administrator, write: administrator, definitions: true, post: importVHost},
-		{path: "/all-configuration", level: administrator, write: administrator, definitions: true, get: exportAll, post: importAll},
-		{path: "/definitions/{vhost}", level: administrator, write: administrator, definitions: true, get: exportVHost, post: importVHost},
+		{path: "/all-configuration", level: administrator, write: administrator, definitions: true, get: exportAll, post: importAll, destructive: onPost},
+		{path: "/definitions/{vhost}", level: administrator, write: administrator, definitions: true, get: exportVHost, post: importVHost, destructive: onPost},
 
 		{path: "/vhosts/{vhost}/permissions", level: administrator, get: listPermissions},
 		{path: "/vhosts/{vhost}/topic-permissions", level: administrator, get: listTopicPermissions},
@@ -190,5 +194,5 @@ func endpoints() []endpoint {
 		{path: "/health/checks/reached-target-cluster-size", local: true, level: public, get: checkClusterSize},
 		{path: "/health/checks/metadata-store/initialized", local: true, level: member, get: healthy},
 		{path: "/health/checks/metadata-store/initialized/with-data", local: true, level: member, get: healthy},
-	}
+	})
 }

@@ -36,7 +36,7 @@ func (r *request) importInto(vhost string) error {
 		return &failure{status: 415}
 	}
 	// A dry run has its own path because an older broker would ignore a parameter and import.
-	o := definitions.ImportOptions{VHost: vhost, DryRun: strings.HasPrefix(r.path, "/check-definitions")}
+	o := definitions.ImportOptions{VHost: vhost, DryRun: strings.HasPrefix(r.path, "/check-definitions"), Review: r.review}
 	if r.has("strict") {
 		var err error
 		if o.Strict, err = strconv.ParseBool(r.query("strict")); err != nil {
@@ -44,6 +44,10 @@ func (r *request) importInto(vhost string) error {
 		}
 	}
 	report, err := definitions.Import(r.s.opt.Broker, p, o)
+	if r.review != nil && r.review.Stopped {
+		r.preview.Import = &report
+		return err
+	}
 	if o.DryRun && err == nil {
 		return r.ok(report)
 	}

@@ -69,7 +69,11 @@ func (r *request) putPolicyAs(b body, operator bool) error {
 		return err
 	}
 	existed := slices.ContainsFunc(r.policies(operator), func(p api.Policy) bool { return p.Name == r.vars["name"] })
-	if e := r.s.opt.Broker.PutPolicy(broker.PolicyDef{VHost: r.vars["vhost"], Operator: operator, Policy: p}); e != nil {
+	update := broker.NewPolicyUpdate(r.s.opt.Broker)
+	if e := update.Put(broker.PolicyDef{VHost: r.vars["vhost"], Operator: operator, Policy: p}); e != nil {
+		return refusal(e)
+	}
+	if e := update.Run(r.review); e != nil {
 		return refusal(e)
 	}
 	return r.done(!existed)
@@ -81,8 +85,12 @@ func deletePolicy(operator bool) handler {
 		if err != nil {
 			return err
 		}
-		if e := r.s.opt.Broker.DeletePolicy(r.vars["vhost"], r.vars["name"], operator); e != nil {
+		update := broker.NewPolicyUpdate(r.s.opt.Broker)
+		if e := update.Delete(r.vars["vhost"], r.vars["name"], operator); e != nil {
 			return missing
+		}
+		if e := update.Run(r.review); e != nil {
+			return refusal(e)
 		}
 		return r.done(false)
 	}

@@ -33,6 +33,9 @@ type request struct {
 	handler handler // of a request that was checked
 	most    int     // bytes of its body
 
+	review  *broker.Review // nil unless the request is destructive, or a preview
+	preview api.Preview    // a handler adds the response that its action would have
+
 	groupPositions map[string]stats.GroupPositions // by vhost; see includeKafkaGroups
 	auditDetails   []any                           // keys and values that the handler adds to its audit line
 }

@@ -80,6 +80,7 @@ func deleteRetained(r *request) error {
 	}
 	return r.act(func(c *broker.Conn) error {
 		deleted, refused, e := hub.DeleteRetained(c, filter)
+		r.preview.Retained = &api.RetainedDeletion{Deleted: r.review.Lost, Refused: refused}
 		if e != nil {
 			return refusal(e)
 		}

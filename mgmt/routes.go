@@ -13,6 +13,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/internal/jsonobject"
+	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
 )
 
@@ -54,6 +55,9 @@ type endpoint struct {
 
 	definitions bool // bodies are definitions; see MaxDefinitions
 	local       bool // concerns this node, so it needs no cluster leader and stores nothing
+
+	destructive methods // can lose messages; their handlers must submit to request.review before any change
+	preview     bool    // made by withPreviews
 }
 
 // handler finds the one of a method; nil: not allowed.
@@ -239,6 +243,9 @@ func (r *request) check(segments []string) error {
 		return missing
 	}
 	r.vars, r.path, r.local = vars, e.path, e.local
+	if e.preview {
+		r.Response.Header.Set(api.PreviewHeader, "true")
+	}
 	method := string(r.Method())
 	if method == fasthttp.MethodOptions {
 		r.Response.Header.Set("Allow", e.allow())
@@ -293,7 +300,7 @@ func (r *request) check(segments []string) error {
 		}
 	}
 	r.handler, r.most = h, e.mostBody(r.s)
-	return nil
+	return r.prepareReview(e)
 }
 
 const noSniff = "X-Content-Type-Options"
@@ -327,6 +334,9 @@ func (r *request) carryOut() error {
 	}
 	if err := httpd.ReadBody(r.RequestCtx, r.most); err != nil {
 		return r.bodyFailure(err, r.most)
+	}
+	if r.isPreview() {
+		return r.handleReviewed() // it changes nothing, so there is nothing to audit or to wait for
 	}
 	err := r.handleAudited()
 	if r.local || !isFinal(err) && r.s.ctx.Err() == nil {
@@ -467,6 +477,7 @@ func (r *request) act(verbs func(c *broker.Conn) error) error {
 		return refusal(e)
 	}
 	defer c.Close()
+	r.review.Attach(c)
 	err := verbs(c)
 	if _, e := c.EndTurn(); e != nil && err == nil {
 		return refusal(e)

@@ -18,6 +18,8 @@ const (
 	maxTransfer     = 100_000
 	transferTime    = 10 * time.Second
 	maxSequences    = 10_000
+	// A preview covers the whole action in one request, because it must add up each destination's load.
+	previewTime = 20 * time.Second
 )
 
 // transfer copies, moves, deletes or replays messages that the body picks: by "filter", by "sequences", or with
@@ -31,36 +33,50 @@ func transfer(deed broker.Deed) handler {
 		if err != nil {
 			return err
 		}
-		a, err := transferOf(b, deed)
+		if r.review.MaxLost != nil {
+			return badRequestf(`%s does not apply to an action on messages: use "selection" and "limit"`, api.MaxLostParameter)
+		}
+		a, err := transferOf(b, deed, r.isPreview())
 		if err != nil {
 			return err
 		}
 		a.Queue = r.vars["queue"]
 		return r.act(func(c *broker.Conn) error {
 			done, e := c.Transfer(a)
+			if r.review.Stopped {
+				r.preview.Transfer = transferredOf(&done, done.Reason)
+				return nil
+			}
 			if e != nil && done.Done == 0 {
 				return refusal(e)
 			}
 			r.auditDetails = []any{"selected_by", selectedBy(b), "messages", done.Done}
-			v := api.Transferred{Done: done.Done, Failed: done.Failed, Scanned: done.Scanned, More: done.More, Cursor: done.Next.String()}
-			if e == nil {
-				e = done.Reason
+			if done.Dropped > 0 {
+				r.auditDetails = append(r.auditDetails, "dropped", done.Dropped)
 			}
-			if e != nil {
-				v.Reason = e.Text
-			}
-			return r.ok(v)
+			return r.ok(transferredOf(&done, cmp.Or(e, done.Reason)))
 		})
 	}
 }
 
-func transferOf(b body, deed broker.Deed) (*broker.Transfer, error) {
-	keys := []string{"filter", "sequences", "all", "limit", "cursor"}
+func transferredOf(done *broker.Transferred, reason *broker.Error) *api.Transferred {
+	v := &api.Transferred{
+		Done: done.Done, Failed: done.Failed, Dropped: done.Dropped, Scanned: done.Scanned,
+		More: done.More, Cursor: done.Next.String(), Selection: done.Selection.String(),
+	}
+	if reason != nil {
+		v.Reason = reason.Text
+	}
+	return v
+}
+
+func transferOf(b body, deed broker.Deed, preview bool) (*broker.Transfer, error) {
+	keys := []string{"filter", "sequences", "all", "limit", "cursor", "selection"}
 	a := &broker.Transfer{Deed: deed, Browse: broker.Browse{From: broker.Before(broker.StageReady), Scan: maxScan, Time: transferTime}}
 	var err error
 	switch deed {
 	case broker.Copy, broker.Move:
-		keys = append(keys, "to")
+		keys = append(keys, "to", "allow_drops")
 		if err := b.Require("to"); err != nil {
 			return nil, err
 		}
@@ -68,7 +84,7 @@ func transferOf(b body, deed broker.Deed) (*broker.Transfer, error) {
 			return nil, err
 		}
 	case broker.Replay:
-		keys = append(keys, "through_exchange")
+		keys = append(keys, "through_exchange", "allow_drops")
 		if a.Through, err = b.Bool("through_exchange", false); err != nil {
 			return nil, err
 		}
@@ -79,47 +95,66 @@ func transferOf(b body, deed broker.Deed) (*broker.Transfer, error) {
 	if a.Limit, err = b.Int("limit", transferDefault); err != nil {
 		return nil, err
 	}
-	if a.Limit < 1 || a.Limit > maxTransfer {
+	if a.Limit < 1 || a.Limit > maxTransfer && !preview {
 		return nil, badRequestf("limit must be a number from 1 to %d", maxTransfer)
 	}
-	all, err := b.Bool("all", false)
+	if preview {
+		a.Scan, a.Time = 0, previewTime
+	}
+	a.AllowDrops, err = b.Bool("allow_drops", false)
 	if err != nil {
 		return nil, err
+	}
+	return a, readSelection(b, a)
+}
+
+// readSelection reads the keys that say which messages an action covers.
+func readSelection(b body, a *broker.Transfer) error {
+	all, err := b.Bool("all", false)
+	if err != nil {
+		return err
 	}
 	if b["filter"] != nil {
 		f, ok := b["filter"].(map[string]any)
 		if !ok {
-			return nil, badRequest([]any{"not_json_object", "filter"})
+			return badRequest([]any{"not_json_object", "filter"})
 		}
 		if err := known(f, filterKeys...); err != nil {
-			return nil, err
+			return err
 		}
 		if a.Match, err = filterOf(f); err != nil {
-			return nil, err
+			return err
 		}
 		if key := emptyPattern(f); key != "" && !all {
-			return nil, badRequestf(`the filter's %s is empty, which matches any value: specify it, or add --all ("all": true)`, key)
+			return badRequestf(`the filter's %s is empty, which matches any value: specify it, or add --all ("all": true)`, key)
 		}
 	}
 	if b["sequences"] != nil {
 		if a.Sequences, a.From, err = sequencesOf(b["sequences"]); err != nil {
-			return nil, err
+			return err
 		}
 		a.Scan = 0 // the others are passed over without a look
 	}
 	if !all && a.Match == nil && a.Sequences == nil {
-		return nil, badRequest(`select messages with "filter", "sequences", or "all": true`)
+		return badRequest(`select messages with "filter", "sequences", or "all": true`)
 	}
 	if s, err := b.Text("cursor"); err != nil {
-		return nil, err
+		return err
 	} else if s != "" {
 		c, err := broker.ParseCursor(s)
 		if err != nil || c.Stage != broker.StageReady {
-			return nil, badRequest("the cursor does not refer to ready messages")
+			return badRequest("the cursor does not refer to ready messages")
 		}
 		a.From = c
 	}
-	return a, nil
+	if b["selection"] != nil {
+		text, _ := b["selection"].(string)
+		a.Selection, err = broker.ParseSelection(text)
+		if err != nil {
+			return badRequest(err.Error())
+		}
+	}
+	return nil
 }
 
 // emptyPattern names a part of a valid filter that matches any value, or returns "". An unset variable

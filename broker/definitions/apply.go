@@ -8,9 +8,22 @@ import (
 	"github.com/firemq/firemq/broker"
 )
 
+func (m *importer) planPolicies() *broker.PolicyUpdate {
+	u := broker.NewPolicyUpdate(m.b)
+	for _, p := range m.policies {
+		if e := u.Put(p); e != nil {
+			m.fault("%s", e.Text)
+		}
+	}
+	return u
+}
+
 // apply makes what was read. All of it was checked: an error is a change that somebody else made meanwhile, or
 // a broker that stops.
-func (m *importer) apply() error {
+func (m *importer) apply(policies *broker.PolicyUpdate, r *broker.Review) error {
+	if e := policies.Review(r); e != nil {
+		return e
+	}
 	var errs []error
 	note := func(err error) {
 		if err != nil {
@@ -51,15 +64,14 @@ func (m *importer) apply() error {
 	for _, g := range m.globals {
 		m.b.SetGlobal(g.Name, g.Value)
 	}
-	for _, p := range m.policies {
-		refused(m.b.PutPolicy(p))
-	}
+	refused(policies.Commit())
 	for _, v := range slices.Sorted(maps.Keys(m.limits)) {
 		refused(m.b.ReplaceVHostLimits(v, m.limits[v]))
 	}
 	for _, v := range m.touched() {
 		note(m.declare(v))
 	}
+	policies.Apply()            // after the declarations, which may include a dead-letter queue
 	for _, p := range m.links { // last, or they would declare their queues without arguments
 		note(m.b.PutParameter(p))
 	}

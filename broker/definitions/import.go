@@ -23,6 +23,8 @@ type ImportOptions struct {
 	VHost  string // the vhost that receives every object; "": each object names its own
 	DryRun bool   // validate and report, but change nothing
 	Strict bool   // treat warnings as errors
+	// Review receives the effects of the document's policies on existing queues. It may be nil.
+	Review *broker.Review
 }
 
 // Import loads a definitions document of FireMQ or RabbitMQ. It keeps existing queues and exchanges,
@@ -51,6 +53,7 @@ func Import(b *broker.Broker, document []byte, o ImportOptions) (api.ImportRepor
 	}
 	m.prefix = ""
 	m.planSCRAM()
+	policies := m.planPolicies()
 	m.checkQueueLimits()
 	m.skipDanglingBindings()
 	m.skipTopicsWithoutStreams()
@@ -66,7 +69,7 @@ func Import(b *broker.Broker, document []byte, o ImportOptions) (api.ImportRepor
 	case o.Strict && len(m.warnings) > 0:
 		return api.ImportReport{}, errors.New("a strict import allows no warnings: " + strings.Join(m.warnings, "; "))
 	case !o.DryRun:
-		err = m.apply()
+		err = m.apply(policies, o.Review)
 	}
 	return api.ImportReport{Warnings: orEmpty(m.warnings), Notes: orEmpty(m.notes), Objects: map[string]int{
 		"users": len(m.newUsers), "vhosts": len(m.newVHosts), "permissions": len(m.permissions),

@@ -53,7 +53,7 @@ var arrows = map[string][]string{
 
 	// The broker: decides, without sockets or wire frames.
 	"broker/message":                {"frames/table", "internal/prefetch", "pool"},
-	"broker/queue":                  {"broker/message"},
+	"broker/queue":                  {"broker/message", "broker/internal/inventory"},
 	"broker/pattern":                {},
 	"internal/dedup":                {"frames/table"},
 	"broker/policy":                 {"internal/dedup", "broker/pattern", "broker/queue", "frames/table"},
@@ -102,6 +102,7 @@ var arrows = map[string][]string{
 	"broker/internal/unacked":    {"broker/queue"},
 	"broker/internal/queuestate": {"broker/internal/store", "broker/queue"},
 	"broker/internal/timers":     {},
+	"broker/internal/inventory":  {},
 	"broker": {
 		"broker/internal/transcode", "broker/internal/compact", "broker/internal/streams", "broker/internal/topics",
 		"internal/monotonic", "internal/dataformat",
@@ -113,6 +114,7 @@ var arrows = map[string][]string{
 		"broker/internal/access",
 		"broker/internal/commit",
 		"broker/internal/browse",
+		"broker/internal/inventory",
 		"broker/internal/observe",
 		"broker/internal/stats",
 		"broker/internal/catalog",

@@ -159,6 +159,14 @@ func (h *Hub) FindRetained(c *broker.Conn, filter string) (*RetainedList, *broke
 	return list, nil
 }
 
+func (h *Hub) countRetained(vhost string) int {
+	state, _ := h.broker.State(vhost)
+	if v := h.findVHost(state); v != nil {
+		return v.stats().RetainedMessages
+	}
+	return 0
+}
+
 // DeleteRetained deletes the messages that ListRetained returns, except those to whose topics the
 // user may not publish. It fails if that leaves none. State.Settled reports the commit.
 func (h *Hub) DeleteRetained(c *broker.Conn, filter string) (deleted, refused int, _ *broker.Error) {
@@ -176,8 +184,13 @@ func (h *Hub) DeleteRetained(c *broker.Conn, filter string) (deleted, refused in
 		return e != nil
 	})
 	v := h.findVHost(c.State())
-	if len(found) == 0 || v == nil {
+	if len(found) == 0 && refusal != nil {
 		return 0, refused, refusal
+	}
+	matched := broker.RetainedContents(c.VHost(), filter, len(found))
+	e = broker.ReviewOf(c).Approve(broker.Effect{Object: matched.Object, Lost: matched.Messages})
+	if e != nil || v == nil {
+		return 0, refused, e
 	}
 	for batch := range slices.Chunk(found, retainedBatch) {
 		n, e := v.deleteRetained(batch)

@@ -34,10 +34,47 @@ type Browser struct {
 	Source
 	SkipBodies bool                        // paged messages are read only if a filter needs them
 	Visible    func(*message.Message) bool // nil: all messages
+	Numbering  Numbering
+
+	covers func(*Browsed) bool // the selection of a transfer; nil: all messages
 }
 
 // Page passes the messages after req.From to each, until that returns false or a limit is reached.
 func (b *Browser) Page(req *Browse, each func(m *Browsed) (more bool)) Page {
+	page := b.scan(req, each)
+	page.Selection = b.selectAll()
+	return page
+}
+
+// selectAll returns the selection of the messages that the queue has now.
+func (b *Browser) selectAll() Selection {
+	s := Selection{run: b.Numbering.run}
+	b.Inspect(func(q *queue.Queue) { s.end = q.NextSeq() })
+	return s
+}
+
+// MessageAt returns the ready message at a place, or nil if it has left or is unreadable. The caller
+// gets a reference.
+func (b *Browser) MessageAt(place queue.Place) *message.Message {
+	var m Browsed
+	b.Inspect(func(q *queue.Queue) {
+		before := place
+		before.Key--
+		var found []queue.Entry
+		for more := true; more && len(found) == 0; {
+			more = q.Browse(&before, 1, &found)
+		}
+		if len(found) > 0 && before == place {
+			m = describe(&found[0], StageReady, place)
+		}
+	})
+	if m.Seq != 0 && m.Msg == nil {
+		b.load(&m)
+	}
+	return m.Msg
+}
+
+func (b *Browser) scan(req *Browse, each func(m *Browsed) (more bool)) Page {
 	page := Page{Next: req.From, More: true}
 	began := time.Now()
 	skip := req.Skip
@@ -53,10 +90,15 @@ func (b *Browser) Page(req *Browse, each func(m *Browsed) (more bool)) Page {
 				m.release()
 				continue
 			}
+			if b.covers != nil && !b.covers(m) {
+				m.release()
+				continue
+			}
 			page.Scanned++
 			wanted := true
 			if b.selects(req, m) {
 				page.Shown++
+				m.Seq = b.Numbering.Shown(m.Seq)
 				wanted = each(m)
 			}
 			m.release()
@@ -133,7 +175,7 @@ func (b *Browser) nextRetained(from Cursor, list []Browsed) (_ []Browsed, more b
 
 // selects reports whether m belongs on the page. It loads a paged message if necessary.
 func (b *Browser) selects(req *Browse, m *Browsed) bool {
-	if _, listed := req.Sequences[m.Seq]; req.Sequences != nil && !listed {
+	if _, listed := req.Sequences[b.Numbering.Shown(m.Seq)]; req.Sequences != nil && !listed {
 		return false
 	}
 	if m.Msg == nil && (!b.SkipBodies || req.Match != nil) {

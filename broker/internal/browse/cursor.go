@@ -38,6 +38,8 @@ func ParseStage(name string) (Stage, bool) {
 type Cursor struct {
 	Stage Stage
 	place queue.Place // unacked messages use only Seq; in a stream, Seq is the next offset
+
+	selection Selection // of a transfer, so that all its requests cover the same messages
 }
 
 // Before returns the cursor before all messages of a stage.
@@ -57,18 +59,24 @@ func BeforeSequence(seq uint64) Cursor {
 }
 
 // After returns the cursor that follows a message of a queue.
-func After(m *Browsed) Cursor { return Cursor{m.Stage, m.place} }
+func After(m *Browsed) Cursor { return Cursor{Stage: m.Stage, place: m.place} }
 
 // String encodes the cursor for clients.
 func (c Cursor) String() string {
-	return fmt.Sprintf("%s.%d.%d.%d", c.Stage, c.place.Priority, c.place.Key, c.place.Seq)
+	text := fmt.Sprintf("%s.%d.%d.%d.%s", c.Stage, c.place.Priority, c.place.Key, c.place.Seq, c.selection)
+	return strings.TrimSuffix(text, ".")
 }
 
 // ParseCursor is the inverse of Cursor.String.
 func ParseCursor(s string) (c Cursor, err error) {
 	parts := strings.Split(s, ".")
 	bad := errors.New("invalid cursor: use the cursor of the previous response")
-	if len(parts) != 4 {
+	var selection Selection
+	if len(parts) == 5 {
+		selection, err = ParseSelection(parts[4])
+		parts = parts[:4]
+	}
+	if len(parts) != 4 || err != nil {
 		return c, bad
 	}
 	stage, ok := ParseStage(parts[0])
@@ -78,5 +86,5 @@ func ParseCursor(s string) (c Cursor, err error) {
 	if !ok || e1 != nil || e2 != nil || e3 != nil {
 		return c, bad
 	}
-	return Cursor{stage, queue.Place{Delayed: stage == StageDelayed, Priority: uint8(priority), Key: key, Seq: seq}}, nil
+	return Cursor{stage, queue.Place{Delayed: stage == StageDelayed, Priority: uint8(priority), Key: key, Seq: seq}, selection}, nil
 }

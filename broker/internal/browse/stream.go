@@ -36,7 +36,7 @@ func (b *Browser) StreamPage(s *streams.Stream, name string, req *Browse, each f
 		return p.Scanned != req.Scan && inTime()
 	})
 	p.Stream = &extent
-	p.Next = Cursor{StageStored, queue.Place{Seq: next}}
+	p.Next = Cursor{Stage: StageStored, place: queue.Place{Seq: next}}
 	p.More = next < extent.Next
 	if err == nil || p.Scanned > 0 { // the request for the next page reports the error
 		return p, nil

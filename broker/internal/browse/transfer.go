@@ -1,6 +1,7 @@
 package browse
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/firemq/firemq/broker/internal/base"
@@ -26,6 +27,11 @@ type Transfer struct {
 	// Through makes Replay publish to the original exchange with the original routing keys, rather than
 	// directly to the original queue.
 	Through bool
+	// AllowDrops continues when a destination drops or dead-letters messages to make room.
+	AllowDrops bool
+	// Selection limits the action to the messages of a preview or a page. A cursor that continues a
+	// transfer has its own.
+	Selection Selection
 }
 
 // Transferred is the result of a Transfer.
@@ -34,6 +40,8 @@ type Transferred struct {
 	Done   int
 	Failed int         // selected messages that stay in their queue
 	Reason *base.Error // the error of the first failed message
+	// Dropped counts the messages that have left destinations under AllowDrops.
+	Dropped int
 }
 
 // A batch ends when it reaches either limit, which bounds the memory of its copies.
@@ -49,15 +57,35 @@ type Executor interface {
 	Add(m *Browsed)
 	// Execute applies the action to the batch, and empties it. An error ends the transfer.
 	Execute() *base.Error
+	// NeedsBodies reports whether the next batch must have Browsed.Msg.
+	NeedsBodies() bool
+	// Stopped reports that all further messages fail. They are counted, and no request should follow.
+	Stopped() bool
 }
 
 // Select passes the messages of req to x in batches, and records its progress in result.Page. The
-// limits of req apply to all batches together.
+// limits of req apply to all batches together. Errors: PreconditionFailed (a stale selection), and
+// those of x.
 func (b *Browser) Select(req *Transfer, result *Transferred, x Executor) *base.Error {
-	b.SkipBodies = req.Deed == Delete
-	result.Page = Page{Next: req.From, More: true}
+	selection := cmp.Or(req.From.selection, req.Selection, b.selectAll())
+	if selection.run != b.Numbering.run {
+		return base.Errorf(base.PreconditionFailed,
+			"the selection is from another queue, or from before a restart or failover; select the messages again")
+	}
+	b.covers = func(m *Browsed) bool { return selection.covers(m, req.Deed) }
+	result.Page = Page{Next: req.From, More: true, Selection: selection}
+	if req.From.place.Key >= minShifted { // BeforeSequence was given a shifted number
+		result.Next = BeforeSequence(b.Numbering.shiftFrom)
+	}
+	err := b.runBatches(req, result, x)
+	result.Next.selection = selection
+	result.More = result.More && !x.Stopped()
+	return err
+}
+
+func (b *Browser) runBatches(req *Transfer, result *Transferred, x Executor) *base.Error {
 	batch := req.Browse
-	for result.More && req.withinLimits(result) && batch.Time >= 0 {
+	for result.More && (req.withinLimits(result) || x.Stopped()) && batch.Time >= 0 {
 		began := time.Now()
 		batch.From = result.Next
 		batch.Limit = transferBatch
@@ -67,8 +95,12 @@ func (b *Browser) Select(req *Transfer, result *Transferred, x Executor) *base.E
 		if req.Scan > 0 {
 			batch.Scan = req.Scan - result.Scanned
 		}
+		if x.Stopped() {
+			batch.Limit, batch.Scan = transferBatch, 0
+		}
+		b.SkipBodies = !x.NeedsBodies()
 		size := 0
-		page := b.Page(&batch, func(m *Browsed) bool {
+		page := b.scan(&batch, func(m *Browsed) bool {
 			size += m.Size
 			x.Add(m)
 			return size < transferBytes

@@ -33,6 +33,9 @@ func (x *testExecutor) Execute() *base.Error {
 	return x.err
 }
 
+func (x *testExecutor) NeedsBodies() bool { return false }
+func (x *testExecutor) Stopped() bool     { return false }
+
 func TestLimitsSpanBatches(t *testing.T) {
 	for name, c := range map[string]struct {
 		req           Browse

@@ -71,6 +71,8 @@ type Page struct {
 	Scanned int    // messages that were tested against the filter
 	Shown   int
 	Stream  *streams.Extent // nil for other queue types
+	// Selection includes all messages of the page. It is zero for a stream.
+	Selection Selection
 }
 
 // Location returns where a queued message is in its queue and in the journal, and its counted

@@ -27,6 +27,7 @@ func (b *Browser) Oldest(limit int, each func(*Browsed)) {
 	for _, d := range deliveries {
 		m, present := b.describeUnacked(d)
 		if present {
+			m.Seq = b.Numbering.Shown(m.Seq)
 			each(&m)
 			m.release()
 		}

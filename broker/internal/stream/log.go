@@ -406,7 +406,11 @@ type Stats struct {
 func (l *Log) Stats() Stats {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	e := &l.committed
+	return l.statsAt(&l.committed)
+}
+
+// statsAt takes l.committed, or a copy with a later start offset. l.mu is held.
+func (l *Log) statsAt(e *end) Stats {
 	s := Stats{First: e.next, Next: e.next, LastChunk: e.lastChunk, LastTime: e.timestamp, Tracked: len(l.tracked), Producers: len(l.producers)}
 	if all := l.visible(); len(all) > 0 {
 		s.First, s.Segments, s.Bytes = all[0].first, len(all), e.at-all[0].base

@@ -116,6 +116,31 @@ func (l *Log) expire(now int64, committed uint64) (gone bool) {
 	return gone
 }
 
+// WouldExpire returns the number of messages that the next sweeps would remove with another Config. It
+// does no I/O, so it also counts segments that a reader or a recent transaction marker keeps a little
+// longer.
+func (l *Log) WouldExpire(c Config) uint64 {
+	now := l.set.o.Now()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	before := l.statsAt(&l.committed).Messages
+	defer func(current Config) { l.config = current }(l.config)
+	l.config = c
+	after := l.committed
+	byAge, byRetention := l.agedSegments(now, c.MaxAge), l.agedSegments(now, c.Retention)
+	for i := range l.retained() {
+		end, _, _ := l.segmentEnd(i)
+		// A record time that is not loaded yet is taken to be the time of storage.
+		unloaded := i < byRetention && l.segments[i+1].recordsAfter == 0
+		expired := c.Retention > 0 && end <= after.stable() && (unloaded || l.recordsExpired(i, now, byRetention))
+		if !expired && !l.isExpired(i, i < byAge) {
+			break
+		}
+		after.start = max(after.start, end)
+	}
+	return before - min(l.statsAt(&after).Messages, before)
+}
+
 // beyondMaxAge returns how many of the oldest segments Config.MaxAge removes.
 func (l *Log) beyondMaxAge(now int64) int {
 	aged := l.agedSegments(now, l.config.MaxAge)

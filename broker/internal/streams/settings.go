@@ -80,8 +80,23 @@ func (s *Stream) Settings() *Settings { return s.settings.Load() }
 // Configure applies new arguments or policies. Each new segment stores definition, from which
 // recovery can declare the stream again. Calls must not overlap.
 func (s *Stream) Configure(d Declaration, definition []byte) {
+	n, c := s.resolve(d)
+	c.Definition = definition
+	s.settings.Store(n)
+	s.Log.Configure(c)
+}
+
+// Preview returns how many messages retention would remove under other policies, and whether those
+// turn compaction on.
+func (s *Stream) Preview(user, operator *policy.Policy) (lost int, startsCompaction bool) {
+	old := s.Settings()
+	n, c := s.resolve(Declaration{Args: old.Args, Own: old.Own, User: user, Operator: operator})
+	return int(s.Log.WouldExpire(c)), n.Compacts && !old.Compacts
+}
+
+func (s *Stream) resolve(d Declaration) (*Settings, stream.Config) {
 	n := d.Resolve()
-	c := stream.Config{Definition: definition, MaxBytes: n.maxBytes(), OnChange: s.o.OnChange}
+	c := stream.Config{MaxBytes: n.maxBytes(), OnChange: s.o.OnChange}
 	c.MaxAge, c.SegmentBytes = policy.StreamLimits(d.Args, n.inherited)
 	if s.host.Format() >= dataformat.Cleanup {
 		c.Retention, c.SegmentAge = n.exactRetention()
@@ -94,8 +109,7 @@ func (s *Stream) Configure(d Declaration, definition []byte) {
 	if n.Compacts {
 		s.configureCompaction(&c, n.cleanup)
 	}
-	s.settings.Store(n)
-	s.Log.Configure(c)
+	return n, c
 }
 
 func (s *Stream) configureCompaction(c *stream.Config, cleanup policy.Cleanup) {

@@ -1,0 +1,29 @@
+package broker
+
+import "sync/atomic"
+
+// hubCounts asks the hubs of protocols for numbers that only they know. No lock is held for a call.
+type hubCounts struct {
+	retained atomic.Pointer[func(vhost string) int]
+	members  atomic.Pointer[func(stream *Queue) int]
+}
+
+// CountRetainedWith sets the function that counts the retained MQTT messages of a vhost.
+func CountRetainedWith(b *Broker, count func(vhost string) int) { b.hubs.retained.Store(&count) }
+
+// CountGroupMembersWith sets the function that counts the Kafka consumers to which a stream is assigned.
+func CountGroupMembersWith(b *Broker, count func(stream *Queue) int) { b.hubs.members.Store(&count) }
+
+func (h *hubCounts) retainedMessages(vhost string) int {
+	if count := h.retained.Load(); count != nil {
+		return (*count)(vhost)
+	}
+	return 0
+}
+
+func (h *hubCounts) groupMembers(q *Queue) int {
+	if count := h.members.Load(); count != nil && q.IsStream() {
+		return (*count)(q)
+	}
+	return 0
+}

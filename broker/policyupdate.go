@@ -1,0 +1,153 @@
+package broker
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/firemq/firemq/broker/internal/catalog"
+	"github.com/firemq/firemq/broker/policy"
+	"github.com/firemq/firemq/internal/dataformat"
+)
+
+// PolicyUpdate is a set of policy changes that take effect together. Applied one by one, a length
+// limit could drop messages before the policy that outranks it exists. No lock is held for its methods.
+type PolicyUpdate struct {
+	b       *Broker
+	changes map[string][]*change // by vhost
+	puts    []PolicyDef
+}
+
+// policiesPerRecord keeps a batch of large policies within one journal record.
+const policiesPerRecord = 1000
+
+// NewPolicyUpdate returns an update without changes.
+func NewPolicyUpdate(b *Broker) *PolicyUpdate {
+	return &PolicyUpdate{b: b, changes: map[string][]*change{}}
+}
+
+// Put adds the creation or replacement of a policy. Error: PreconditionFailed (a cluster node is too
+// old for one of its keys).
+func (u *PolicyUpdate) Put(d PolicyDef) *Error {
+	var err error
+	switch {
+	case d.NeedsFormat10():
+		err = u.b.requireFormat(dataformat.RabbitMQ43)
+	case policy.SetsCompaction(d.Definition):
+		err = u.b.requireFormat(dataformat.Cleanup)
+	}
+	if federates(d.Policy) {
+		err = cmp.Or(u.b.requireFormat(dataformat.Federation), err)
+	}
+	if err != nil {
+		return refuse(PreconditionFailed, "cannot set policy '%s': %v", d.Name, err)
+	}
+	u.puts = append(u.puts, d)
+	u.changes[d.VHost] = append(u.changes[d.VHost], &change{Op: catalog.OpPutPolicy, VHost: d.VHost, Policy: catalog.PutPolicy(d)})
+	return nil
+}
+
+// Delete adds the deletion of a policy. Error: NotFound.
+func (u *PolicyUpdate) Delete(vhost, name string, operator bool) *Error {
+	if u.b.Policy(vhost, name, operator) == nil {
+		return refuse(NotFound, "no policy '%s' in vhost '%s'", name, vhost)
+	}
+	deletion := &catalog.PolicyChange{Name: name, Operator: operator}
+	u.changes[vhost] = append(u.changes[vhost], &change{Op: catalog.OpDeletePolicy, VHost: vhost, Policy: deletion})
+	return nil
+}
+
+// Run is Review, Commit and Apply.
+func (u *PolicyUpdate) Run(r *Review) *Error {
+	if e := u.Review(r); e != nil {
+		return e
+	}
+	defer u.Apply()
+	return u.Commit()
+}
+
+// Commit stores the changes, which then govern new objects. Apply must follow, also after the error
+// NotFound for a vhost.
+func (u *PolicyUpdate) Commit() (e *Error) {
+	for _, vhost := range slices.Sorted(maps.Keys(u.changes)) {
+		for batch := range slices.Chunk(u.changes[vhost], policiesPerRecord) {
+			u.b.topo.Lock()
+			_, err := u.b.topo.commit(batch...)
+			u.b.topo.Unlock()
+			if err != nil {
+				e = refuse(NotFound, "vhost %s not found", vhost)
+			}
+		}
+	}
+	for _, d := range u.puts {
+		if ignored := d.Ignored(); len(ignored) > 0 {
+			u.b.log.Warn("policy has keys without effect", "policy", d.Name, "vhost", d.VHost, "ignored", ignored)
+		}
+	}
+	return e
+}
+
+// Apply reconfigures the existing exchanges and queues.
+func (u *PolicyUpdate) Apply() {
+	b := u.b
+	var p pacer
+	for v, changes := range u.existingVHosts {
+		exchanges, queues := affectedBy(b, v, changes)
+		for _, ref := range exchanges {
+			b.topo.Lock()
+			if v.exchanges[ref.Name()] == ref.x {
+				b.topo.governExchange(v, ref.x)
+			}
+			b.topo.Unlock()
+			p.count()
+		}
+		// Queues that shrink come last, so that their dead letters meet the new limits of the others.
+		var shrinking []*Queue
+		for _, q := range queues {
+			applied := applyPoliciesUnless(q, v, shrinks)
+			if !applied {
+				shrinking = append(shrinking, q)
+			}
+			p.count()
+		}
+		for _, q := range shrinking {
+			q.applyPolicies(v)
+			p.count()
+		}
+		b.federationChanged()
+	}
+}
+
+// existingVHosts yields each vhost with its changes.
+func (u *PolicyUpdate) existingVHosts(yield func(*VHost, []*catalog.PolicyChange) bool) {
+	for _, name := range slices.Sorted(maps.Keys(u.changes)) {
+		var changes []*catalog.PolicyChange
+		for _, c := range u.changes[name] {
+			changes = append(changes, c.Policy)
+		}
+		if v := u.b.findVHost(name); v != nil && !yield(v, changes) {
+			return
+		}
+	}
+}
+
+// affectedBy lists the objects whose policies the changes can alter.
+func affectedBy(b *Broker, v *VHost, changes []*catalog.PolicyChange) (exchanges []ExchangeRef, queues []*Queue) {
+	var p pacer
+	affected := func(g *Governing, t policy.Target, name string) bool {
+		p.count()
+		return slices.ContainsFunc(changes, func(c *catalog.PolicyChange) bool { return c.Affects(g, t, name, b.Extensions()) })
+	}
+	for _, x := range v.listExchanges() {
+		ref := ExchangeRef{b, v, x}
+		if view := ref.View(); affected(&view.Governing, policy.Exchanges, x.Name) {
+			exchanges = append(exchanges, ref)
+		}
+	}
+	for _, q := range v.listedQueues.Snapshot().Scan {
+		if s := q.settings.Load(); affected(&s.Governing, policy.Target(s.Type), q.name) {
+			queues = append(queues, q)
+		}
+	}
+	return exchanges, queues
+}

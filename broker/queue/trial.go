@@ -1,0 +1,86 @@
+package queue
+
+import "github.com/firemq/firemq/broker/message"
+
+// Trial is a copy of a queue without bodies and consumers. A preview runs the queue's own rules on it,
+// to learn which messages a change would remove. Its entries are packed, and take a few bytes each.
+type Trial struct {
+	q    Queue
+	at   Place  // how far Copy has come
+	end  uint64 // the original's next rank when the copy began; Publish numbers its entries from here
+	now  int64
+	page []Entry
+}
+
+// NewTrial returns an empty trial for Copy. Time stands still in it.
+func (q *Queue) NewTrial(now int64) *Trial {
+	t := &Trial{at: Before(false), end: q.nextSeq, now: now}
+	t.q.Init(q.cfg)
+	t.q.SetNextSeq(q.nextSeq)
+	if q.ready.levels != nil {
+		t.q.ready.levels.turn = q.ready.levels.turn
+	}
+	return t
+}
+
+// Copy copies the next entries that count toward a drop-head limit. The original may change between
+// the calls, and later arrivals are omitted.
+func (t *Trial) Copy(from *Queue) (more bool) {
+	t.page = t.page[:0]
+	more = from.Browse(&t.at, sweep, &t.page)
+	for _, e := range t.page {
+		if e.rank() >= t.end || t.at.Delayed && !e.Retried {
+			continue
+		}
+		c := Entry{Seq: e.rank(), Pos: e.rank(), Journaled: true, Expiry: e.Expiry, Size: e.Size, Priority: e.Priority, Grade: e.Grade}
+		if t.at.Delayed {
+			c.Retried, c.Due = true, t.now+1
+		}
+		t.q.Restore(c)
+	}
+	if retries, _ := from.Retries(); !more && !t.at.Delayed && retries > 0 {
+		t.at = Before(true)
+		return true
+	}
+	return more
+}
+
+// Reconfigure ends the copying, and applies cfg. It passes the removed entries to dead in batches.
+func (t *Trial) Reconfigure(cfg Config, dead func([]Dead)) {
+	t.page = nil
+	t.q.Restored()
+	var out Effects
+	t.q.Reconfigure(cfg, t.now, &out)
+	t.finish(&out, dead)
+}
+
+// Publish adds a message without a delay or an expiration of its own. It ignores limits that reject.
+func (t *Trial) Publish(a *message.Attributes, size int, dead func([]Dead)) {
+	e := Entry{Seq: t.q.nextSeq, Pos: t.q.nextSeq, Journaled: true, Size: uint32(size)}
+	if t.q.cfg.MessageTTL == 0 {
+		e.Expiry = t.now
+	}
+	t.q.Prioritize(&e, a)
+	var out Effects
+	if !t.q.fleets(&e, t.now, &out) {
+		t.q.Restore(e)
+		t.q.fit(t.now, &out)
+	}
+	t.finish(&out, dead)
+}
+
+// finish does the work of the queue's owner and its timer.
+func (t *Trial) finish(out *Effects, dead func([]Dead)) {
+	for {
+		t.q.Dispatch(t.now, 0, sweep, out)
+		t.q.Expire(t.now, out)
+		if len(out.Dead) == 0 {
+			return
+		}
+		dead(out.Dead)
+		out.Reset()
+	}
+}
+
+// Original returns the place of a removed entry in the original queue, or false if Publish added it.
+func (t *Trial) Original(e *Entry) (Place, bool) { return t.q.PlaceOf(e, false), e.Seq < t.end }

@@ -1,0 +1,154 @@
+package broker
+
+import (
+	"slices"
+
+	"github.com/firemq/firemq/broker/internal/inventory"
+)
+
+// Review receives the effects of one destructive action, after the action has made all its checks and
+// before it changes anything. A preview is thus the action itself, stopped at that point. A nil Review
+// approves every action.
+type Review struct {
+	DryRun  bool // stop the action
+	MaxLost *int // stop the action if it loses more messages; nil for no limit
+
+	inventory.Report
+	// At most one is true. An action that fails its own checks sets neither.
+	Approved, Stopped bool
+}
+
+// Attach subjects the next purge, deletion or transfer of a connection to the review.
+func (r *Review) Attach(c *Conn) { c.review = r }
+
+// ReviewOf returns the attached review, or nil.
+func ReviewOf(c *Conn) *Review { return c.review }
+
+// Approve adds the last effects. The action must end with the error, unless that is nil.
+func (r *Review) Approve(effects ...Effect) *Error {
+	if r == nil {
+		return nil
+	}
+	for _, e := range effects {
+		r.Add(e)
+	}
+	switch {
+	case r.Exceeded():
+		r.Stopped = true
+		return refuse(PreconditionFailed, "the action would lose %s, but the limit is %d; nothing was changed. Preview it again, or raise the limit",
+			inventory.Messages(r.Lost), *r.MaxLost)
+	case r.DryRun:
+		r.Stopped = true
+		return refuse(PreconditionFailed, "this is a preview; nothing was changed")
+	}
+	r.Approved = true
+	return nil
+}
+
+// Exceeded reports whether the action loses more than MaxLost.
+func (r *Review) Exceeded() bool { return r.MaxLost != nil && r.Lost > *r.MaxLost }
+
+// canStop is false if an action need not compute effects that are expensive.
+func (r *Review) canStop() bool { return r != nil && (r.DryRun || r.MaxLost != nil) }
+
+// approvePurge requires q.mu, so that no message arrives between the count and the purge.
+func (r *Review) approvePurge(q *Queue) *Error {
+	if r == nil {
+		return nil
+	}
+	e := Effect{Object: objectOf(q), Lost: contents(q).Messages}
+	if n := e.Lost[inventory.Unacked]; n > 0 {
+		e.Note("It keeps %s that consumers have not acknowledged.", inventory.Messages(n))
+	}
+	e.Lost[inventory.Unacked], e.Lost[inventory.InTransit] = 0, 0
+	return r.Approve(e)
+}
+
+// addVHost adds the deletion of a vhost. Like the next methods, it locks the topology and queues.
+func (r *Review) addVHost(b *Broker, name string) {
+	if r == nil {
+		return
+	}
+	r.Add(Effect{Object: Object{Kind: inventory.VHost, VHost: name, Name: name}, Deleted: true})
+	for c := range VHostContents(b, name) {
+		r.Add(Effect{Object: c.Object, Deleted: c.Kind != inventory.MQTTTopics, Lost: c.Messages})
+	}
+}
+
+// addExchange adds the deletion of an exchange, and of the streams that are its partitions.
+func (r *Review) addExchange(c *Conn, name string, partitions ...string) {
+	if r == nil {
+		return
+	}
+	e := ExchangeContents(c.b, c.vhost.name, name).Deletion()
+	if e.Lost.Total() > 0 {
+		e.Note("They are dropped when they are due, unless the exchange is declared and bound again.")
+	}
+	r.Add(e)
+	for _, partition := range slices.Compact(slices.Sorted(slices.Values(partitions))) {
+		if q, exists := c.b.Queue(c.vhost.name, partition); exists && q.IsStream() {
+			r.Add(QueueContents(q).Deletion())
+		}
+	}
+	r.addStranded(c, name, partitions...)
+}
+
+// addStranded adds the other exchanges whose held messages lose a destination, when an exchange and
+// some queues are deleted.
+func (r *Review) addStranded(c *Conn, exchange string, queues ...string) {
+	if r == nil {
+		return
+	}
+	for _, q := range holders(c.b, c.vhost.name) {
+		held := QueueContents(q)
+		n := held.Messages.Total()
+		if n == 0 || held.Name == exchange {
+			continue
+		}
+		cut, remaining := reachable(c.b, held.Object, exchange, queues)
+		e := Effect{Object: held.Object}
+		switch {
+		case !cut:
+			continue
+		case remaining:
+			e.AtRisk = n
+			e.Note("It holds %s, and drops each one that matches no remaining binding when it is due.", inventory.Messages(n))
+		default:
+			e.Lost = held.Messages
+			e.Note("They are dropped when they are due, unless another queue is bound to it.")
+		}
+		r.Add(e)
+	}
+}
+
+// reachable follows all routes from an exchange. It reports whether one ends at a deleted object, and
+// whether one ends at a queue that remains.
+func reachable(b *Broker, from Object, deletedExchange string, deletedQueues []string) (cut, remaining bool) {
+	seen := map[string]bool{"": true} // no alternate exchange
+	for pending := []string{from.Name}; len(pending) > 0; pending = pending[1:] {
+		name := pending[0]
+		if seen[name] {
+			continue
+		}
+		seen[name] = true
+		if name == deletedExchange {
+			cut = true
+			continue
+		}
+		// An auto-delete exchange can go with its last binding, and then has no alternate.
+		if x, _ := b.Exchange(from.VHost, name); !x.AutoDelete {
+			pending = append(pending, x.Alternate)
+		}
+		for binding := range b.ExplicitBindings(from.VHost, BindingFilter{Source: &name}) {
+			switch {
+			case binding.ToExchange:
+				pending = append(pending, binding.Dest)
+			case slices.Contains(deletedQueues, binding.Dest):
+				cut = true
+			default:
+				remaining = true
+			}
+		}
+	}
+	return cut, remaining
+}

@@ -1,0 +1,109 @@
+package broker
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/firemq/firemq/broker/internal/inventory"
+	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/broker/queue"
+)
+
+// A transfer asks each destination before it adds a message. Left to itself, a full queue would drop
+// its oldest message, or dead-letter a copy of a message that then also returns to the source.
+
+// admit returns the reason why a bounded queue must not get a message, or nil.
+func (x *transfer) admit(q *Queue, hasRoom bool) *Error {
+	cfg := &q.settings.Load().Config
+	const fix = `; the remaining messages stay in the source queue. %s, or add --allow-drops ("allow_drops": true)`
+	switch {
+	case x.stopped[q] != nil:
+	case !hasRoom && cfg.Overflow != queue.DropHead:
+		return refusal{q: q, why: full}.err(1)
+	case x.AllowDrops:
+	case !hasRoom:
+		x.stopped[q] = refuse(ResourceError, "%s is full and would drop messages"+fix, queueName(q.name, q.vhost), "Raise its length limit")
+	case cfg.MessageTTL == 0:
+		x.stopped[q] = refuse(ResourceError, "%s would drop messages because its TTL is 0"+fix, queueName(q.name, q.vhost), "Raise its TTL")
+	}
+	return x.stopped[q]
+}
+
+// admitNow is admit for the queue as it is. q.mu must be held.
+func (x *transfer) admitNow(q *Queue, m *message.Message) *Error {
+	s, size := q.settings.Load(), len(m.Body())
+	switch {
+	case !isBounded(q, s):
+		return nil
+	case s.Config.Overflow == queue.DropHead: // a consumer's room does not count, because it may leave
+		return x.admit(q, q.sm.HasRoom(&s.Config, 1, int64(size)))
+	}
+	return x.admit(q, !q.sm.Rejects(size))
+}
+
+// admitAll asks all destinations of a message first. Otherwise a repeated replay would duplicate the
+// message in those that have room.
+func (x *transfer) admitAll(p *picked) (e *Error) {
+	for _, q := range p.to {
+		q.mu.Lock()
+		e = cmp.Or(e, x.admitNow(q, p.copy))
+		q.mu.Unlock()
+	}
+	return e
+}
+
+// needsAdmitAll reports whether messages for these queues must be added one at a time.
+func needsAdmitAll(queues []*Queue) bool {
+	return len(queues) > 1 && slices.ContainsFunc(queues, func(q *Queue) bool { return isBounded(q, q.settings.Load()) })
+}
+
+// Stopped implements browse.Executor. A replay continues, because its messages have many destinations.
+func (x *transfer) Stopped() bool { return x.Deed != Replay && len(x.stopped) > 0 }
+
+// NeedsBodies implements browse.Executor.
+func (x *transfer) NeedsBodies() bool {
+	counting := x.Stopped() || x.forecast != nil && !x.AllowDrops // a drop can depend on the priority
+	return x.Deed == Replay || x.Deed != Delete && !counting
+}
+
+// preview adds a message to the forecast instead of the batch.
+func (x *transfer) preview(m *Browsed, queues []*Queue) {
+	var e *Error
+	for _, q := range queues {
+		if p := x.forecast.of(q); isBounded(q, p.settings) {
+			e = cmp.Or(e, x.admit(q, p.hasRoom(m.Size)))
+		}
+	}
+	if e != nil {
+		x.fail(e)
+		return
+	}
+	x.result.Done++
+	for _, q := range queues {
+		p := x.forecast.of(q)
+		if !x.AllowDrops {
+			p.add(m.Size)
+			continue
+		}
+		before := p.Lost.Total() + p.DeadLettered
+		p.force(&m.Msg.Attributes, m.Size)
+		x.result.Dropped += p.Lost.Total() + p.DeadLettered - before
+	}
+}
+
+// endPreview reports the forecast.
+func (x *transfer) endPreview(r *Review) *Error {
+	source := x.forecast.of(x.from)
+	if x.Deed == Delete {
+		source.Lost[inventory.Ready] = x.result.Done
+	} else if x.Deed != Copy {
+		source.Note("It passes on %s.", inventory.Messages(x.result.Done))
+	}
+	others := QueueContents(x.from).Messages
+	others[inventory.Ready] = 0
+	if others.Total() > 0 {
+		source.Note("The action skips its messages that are not ready (%s).", others)
+	}
+	x.forecast.report(r)
+	return r.Approve()
+}

@@ -1,0 +1,87 @@
+package broker
+
+import (
+	"testing"
+
+	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/frames/table"
+)
+
+func TestMoveKeepsWhatItsDestinationWouldDrop(t *testing.T) {
+	for name, c := range map[string]struct {
+		args        []table.Field
+		moved, left string
+	}{
+		"length":             {[]table.Field{number("x-max-length", 2)}, "a bb", "cccc d"},
+		"bytes, in order":    {[]table.Field{number("x-max-length-bytes", 5)}, "a bb", "cccc d"},
+		"TTL of 0":           {[]table.Field{number("x-message-ttl", 0)}, "", "a bb cccc d"},
+		"reject-publish-dlx": {deadLetterTo("dead", number("x-max-length", 2), word("x-overflow", "reject-publish-dlx")), "a bb", "cccc d"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newTestNode(t)
+			n.classic("from")
+			n.classic("dead")
+			n.classic("to", c.args...)
+			n.put("from", "a bb cccc d")
+			r := n.transfer(Transfer{Browse: Browse{Queue: "from"}, Deed: Move, To: "to"})
+			if r.Done+r.Failed != 4 || r.Reason == nil {
+				t.Errorf("result %+v", r)
+			}
+			n.expect("to", c.moved)
+			n.expect("from", c.left)
+			n.expect("dead", "")
+		})
+	}
+}
+
+func TestReplayReachesAllDestinationsOrNone(t *testing.T) {
+	n := newTestNode(t)
+	n.classic("dead")
+	n.classic("work", deadLetterTo("dead")...)
+	n.ok(n.BindQueue("work", "amq.fanout", "", nil))
+	for _, body := range []string{"a", "b"} {
+		n.publish("amq.fanout", "", body)
+		n.nackHead("work", false)
+	}
+	n.classic("small", number("x-max-length", 1))
+	n.ok(n.BindQueue("small", "amq.fanout", "", nil))
+	n.transfer(Transfer{Browse: Browse{Queue: "dead"}, Deed: Replay, Through: true})
+	n.expect("small", "a")
+	n.expect("work", "a")
+	n.expect("dead", "b")
+}
+
+func TestSequenceNumbersAreNotReusedAfterRestart(t *testing.T) {
+	for _, durable := range []bool{true, false} {
+		eachRestart(t, func(n *testNode, restart func()) {
+			var earlier []uint64
+			remove := func(seq uint64) int {
+				r, e := n.Transfer(&Transfer{Deed: Delete, Browse: Browse{Queue: "q", From: BeforeSequence(seq), Sequences: map[uint64]struct{}{seq: {}}}})
+				n.ok(e)
+				return r.Done
+			}
+			for range 3 {
+				n.declare(QueueDeclare{Name: "q", Durable: durable})
+				for range 2 {
+					transient := message.New(message.Attributes{Encoding: message.AMQP, Expiration: -1}, nil, []byte("q"), nil, 0)
+					n.ok(n.ch.Publish(&Publish{Msg: transient}))
+				}
+				n.end()
+				for _, seq := range earlier {
+					if remove(seq) != 0 {
+						n.t.Fatalf("the number %d from before a restart selects another message", seq)
+					}
+				}
+				_, e := n.Browse(&Browse{Queue: "q", From: Before(StageReady)}, func(m *Browsed) bool {
+					earlier = append(earlier, m.Seq)
+					return true
+				})
+				n.ok(e)
+				if remove(earlier[len(earlier)-1]) != 1 {
+					n.t.Fatalf("the last number of %v does not select its message", earlier)
+				}
+				restart()
+			}
+		})
+	}
+}

@@ -1,0 +1,92 @@
+package mgmt
+
+import (
+	"math"
+	"strconv"
+
+	"github.com/valyala/fasthttp"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/mgmt/api"
+)
+
+// A preview runs the handler of its action with a broker.Review that stops the action. It has a path of
+// its own, because an older broker would ignore a parameter and act.
+
+// methods is a set of HTTP methods.
+type methods uint8
+
+const (
+	onPut methods = 1 << iota
+	onPost
+	onDelete
+)
+
+var methodBits = map[string]methods{"PUT": onPut, "POST": onPost, "DELETE": onDelete}
+
+// withPreviews adds the preview of each destructive endpoint. It keeps the action's permissions.
+func withPreviews(list []endpoint) []endpoint {
+	for _, e := range list {
+		if e.destructive == 0 {
+			continue
+		}
+		e.path, e.preview, e.get = api.PreviewPrefix+e.path, true, nil
+		for method, h := range map[methods]*handler{onPut: &e.put, onPost: &e.post, onDelete: &e.delete} {
+			if e.destructive&method == 0 {
+				*h = nil
+			}
+		}
+		list = append(list, e)
+	}
+	return list
+}
+
+// prepareReview sets r.review if the request is destructive.
+func (r *request) prepareReview(e *endpoint) error {
+	if e.destructive&methodBits[string(r.Method())] != 0 {
+		r.review = &broker.Review{DryRun: e.preview}
+	}
+	if !r.has(api.MaxLostParameter) {
+		return nil
+	}
+	if r.review == nil {
+		return badRequestf("%s applies only to actions that have a preview; remove it", api.MaxLostParameter)
+	}
+	limit, err := r.number(api.MaxLostParameter, 0, 0, math.MaxInt)
+	r.review.MaxLost = &limit
+	return err
+}
+
+func (r *request) isPreview() bool { return r.review != nil && r.review.DryRun }
+
+// handleReviewed runs the handler, and replaces its response if the review has stopped the action.
+func (r *request) handleReviewed() error {
+	err := r.handler(r)
+	switch {
+	case r.review == nil:
+	case r.review.Stopped && r.review.Exceeded():
+		reason := r.review.Approve().Text
+		return failed(fasthttp.StatusConflict, "conflict", reason).because(reason)
+	case r.review.Stopped:
+		return r.showPreview()
+	case r.review.DryRun && err == nil: // the object was deleted meanwhile
+		return missing
+	case r.review.Approved && err == nil:
+		r.Response.Header.Set(api.LostHeader, strconv.Itoa(r.review.Lost))
+		r.auditDetails = append(r.auditDetails, "messages_lost", r.review.Lost)
+	}
+	return err
+}
+
+func (r *request) showPreview() error {
+	effects, omitted := r.review.Effects()
+	p := &r.preview
+	p.Lost, p.Omitted, p.Effects = r.review.Lost, omitted, make([]api.Effect, len(effects))
+	for i, e := range effects {
+		p.Effects[i] = api.Effect{
+			Object: objectOf(e.Object), Deleted: e.Deleted, Lost: inventoryOf(e.Lost),
+			DeadLettered: e.DeadLettered, Description: e.String(),
+		}
+	}
+	return r.ok(p)
+}
