@@ -3,6 +3,7 @@ package link
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/firemq/firemq/frames/amqp"
@@ -18,6 +19,8 @@ const (
 	settleTime = 250 * time.Millisecond
 	// bridgeTag names the consumer between two replacements.
 	bridgeTag = "firemq-link-bridge"
+	// RabbitMQ 4.2 ignores timeoutArgument, and 4.3 refuses it for the queue types that have no timeout.
+	timeoutArgument = "x-consumer-timeout"
 )
 
 // consumer is an AMQP 0-9-1 source.
@@ -62,9 +65,8 @@ const (
 // begin prepares for consuming with args.
 func (c *consumer) begin(t *transfer, args table.Table) {
 	c.args = slices.Clone(args)
-	const timeout = "x-consumer-timeout" // RabbitMQ 4.2 ignores it
-	if _, own := args.Get(timeout); !own {
-		c.args.Set(timeout, table.IntValue(client.NoAckTimeout))
+	if _, own := args.Get(timeoutArgument); !own && !c.w.omitsTimeout {
+		c.args.Set(timeoutArgument, table.IntValue(client.NoAckTimeout))
 	}
 	const counts = "x-count-disconnects" // only FireMQ knows it
 	if _, own := args.Get(counts); !own {
@@ -76,6 +78,10 @@ func (c *consumer) begin(t *transfer, args table.Table) {
 	if c.uri.Local {
 		t.localSource = Origin{c.uri.VHost, c.queue}
 	}
+}
+
+func refusesTimeout(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "invalid arg '"+timeoutArgument+"'")
 }
 
 // consume is begin for a source that wants deliveries at once.

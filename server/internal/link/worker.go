@@ -51,7 +51,9 @@ type worker struct {
 	localDestination   bool
 	discardsUnroutable bool
 
-	prefetch client.Prefetch // owned by the worker's goroutine
+	// Owned by the worker's goroutine.
+	prefetch     client.Prefetch
+	omitsTimeout bool // the source refuses timeoutArgument
 
 	wake     chan struct{}
 	requests chan setAsideRequest
@@ -110,6 +112,12 @@ func (w *worker) ended() bool {
 func (w *worker) supervise(ctx context.Context) {
 	for {
 		err := (&transfer{worker: w}).run(ctx)
+		// AMQP does not tell a queue's type, so the link learns from the refusal. It asks again after
+		// the next failure, because the queue may have been replaced.
+		w.omitsTimeout = !w.omitsTimeout && refusesTimeout(err)
+		if w.omitsTimeout {
+			continue
+		}
 		if err == nil && !w.role.finished() || err != nil && !w.awaitReconnect(ctx, err) {
 			return
 		}
