@@ -26,8 +26,8 @@ var arrows = map[string][]string{
 	"internal/phash2":     {},
 
 	// RabbitMQ's command lines.
-	"cmd/firemq/internal/rabbitmqctl":   {"internal/cluster/status", "internal/jsonobject", "broker/auth", "internal/apiclient", "internal/listeners", "internal/misspelt", "internal/plugins", "mgmt/api", "server", "cmd/firemq/internal/nodefiles"},
-	"cmd/firemq/internal/rabbitmqadmin": {"internal/apiclient", "internal/pemfile", "internal/transport", "mgmt/api"},
+	"cmd/firemq/internal/rabbitmqctl":   {"cmd/firemq/internal/console", "internal/cluster/status", "internal/jsonobject", "broker/auth", "internal/apiclient", "internal/listeners", "internal/misspelt", "internal/plugins", "mgmt/api", "server", "cmd/firemq/internal/nodefiles"},
+	"cmd/firemq/internal/rabbitmqadmin": {"cmd/firemq/internal/console", "internal/apiclient", "internal/pemfile", "internal/transport", "mgmt/api"},
 	"cmd/firemq/internal/nodefiles":     {"server"},
 
 	"internal/adminsock":         {},

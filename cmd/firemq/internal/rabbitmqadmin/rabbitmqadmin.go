@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/firemq/firemq/cmd/firemq/internal/console"
 	"github.com/firemq/firemq/internal/apiclient"
 )
 
@@ -66,6 +67,7 @@ func Commands() []string { return slices.Sorted(maps.Keys(actions)) }
 
 // Run executes a command line and returns the exit status. As in version 1, every failure is 1.
 func Run(ctx context.Context, t Terminal, args []string) int {
+	t.Out, t.Err = console.Escaping(t.Out), console.Escaping(t.Err)
 	err := run(ctx, t, args)
 	if err == nil {
 		return 0

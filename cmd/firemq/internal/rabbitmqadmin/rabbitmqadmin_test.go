@@ -242,3 +242,23 @@ func FuzzConfig(f *testing.F) {
 		}
 	})
 }
+
+func TestUsersTextIsInert(t *testing.T) {
+	a := newTool(t)
+	const name = "a\x1b[2J\u009b"
+	const escaped = `a\\u001b\[2J\\u009b`
+	a.prints("-q declare queue name="+name, "")
+	for _, format := range formats {
+		a.expect("list queues name -f "+format, 0, escaped)
+	}
+	a.expect("import "+name, 1, escaped)
+}
+
+func TestDryRunIsRefused(t *testing.T) {
+	a := newTool(t)
+	a.prints("-q declare queue name=q", "")
+	for _, line := range []string{"delete queue name=q --dry-run", "--dry-run -q delete queue name=q", "queues delete --name q --dry-run=true"} {
+		a.expect(line, 1, "--dry-run")
+	}
+	a.prints("-f bash list queues", "q\n")
+}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -245,10 +246,19 @@ func writeJSON(b *bytes.Buffer, v any) {
 	b.Truncate(b.Len() - 1) // its line feed
 }
 
+// A spreadsheet evaluates a cell that starts like a formula, even in quotes.
+var (
+	formulaStart = regexp.MustCompile(`^\s*[-+=@]`)
+	signedNumber = regexp.MustCompile(`^[-+][0-9.]*$`)
+)
+
 func writeCSV(b *bytes.Buffer, row []string) {
 	for i, s := range row {
 		if i > 0 {
 			b.WriteByte(',')
+		}
+		if formulaStart.MatchString(s) && !signedNumber.MatchString(s) {
+			s = "'" + s
 		}
 		b.WriteString(`"` + strings.ReplaceAll(s, `"`, `""`) + `"`)
 	}

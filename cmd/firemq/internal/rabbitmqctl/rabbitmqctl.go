@@ -20,8 +20,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
 
+	"github.com/firemq/firemq/cmd/firemq/internal/console"
 	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/internal/misspelt"
 	"github.com/firemq/firemq/mgmt/api"
@@ -102,6 +102,7 @@ const defaultTimeout = 2 * time.Minute
 
 // Run carries out one command line of a tool and gives the exit status.
 func Run(ctx context.Context, t Terminal, tool string, line []string) int {
+	t.Out, t.Err = console.Escaping(t.Out), console.Escaping(t.Err)
 	env := func(name, or string) string {
 		if v, ok := t.Env(name); ok && v != "" {
 			return v
@@ -261,7 +262,17 @@ func (c *call) parse() error {
 	if f, ok := c.options["formatter"]; ok && !slices.Contains(formatters, f) {
 		return c.badArguments("Formatter %s is not supported: one of %s", f, strings.Join(formatters, ", "))
 	}
+	if c.has("dry-run") {
+		c.command = &command{name: c.command.name, run: dryRun}
+	}
 	return nil
+}
+
+// dryRun replaces any command. RabbitMQ's tools also succeed without running it.
+func dryRun(c *call) error {
+	c.said = true
+	_, err := fmt.Fprintf(c.t.Err, "Dry run: %s was not run.\n", c.command.name)
+	return err
 }
 
 // badArguments is a command line whose arguments do not fit, with what would.
@@ -385,12 +396,7 @@ func (c *call) explain(err error) error {
 func (c *call) printWarnings(header http.Header) {
 	for _, kind := range []struct{ header, label string }{{api.WarningHeader, "warning:"}, {api.NoteHeader, "note:"}} {
 		for _, w := range api.Warnings(header.Values(kind.header)) {
-			fmt.Fprintln(c.t.Err, kind.label, strings.Map(func(r rune) rune {
-				if unicode.IsControl(r) {
-					return '?'
-				}
-				return r
-			}, w))
+			fmt.Fprintln(c.t.Err, kind.label, console.Printable(w))
 		}
 	}
 }
