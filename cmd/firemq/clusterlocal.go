@@ -41,6 +41,7 @@ type localCluster struct {
 	restartAfter time.Duration
 	nodes        []*localNode
 	sharedArgs   []string
+	reservations []func() // each releases a port
 	ready        atomic.Bool
 
 	mu  sync.Mutex
@@ -48,8 +49,9 @@ type localCluster struct {
 }
 
 type localNode struct {
-	name, amqp, fire, http, peer string
-	pid                          atomic.Int64
+	name      string
+	addresses map[string]string // by flag
+	pid       atomic.Int64
 }
 
 func newClusterLocal(t terminal) *cobra.Command {
@@ -60,7 +62,8 @@ func newClusterLocal(t terminal) *cobra.Command {
 		Long: `Local starts the nodes a, b and c on loopback, and prints their URLs and process IDs. Kill a node to
 test failover. Ctrl-C stops all nodes.
 
-The nodes ignore the configuration file and FIREMQ_* variables. Flags after -- go to every node.`,
+The nodes ignore the configuration file and FIREMQ_* variables. Flags after -- go to every node.
+A listener's port is that of node a. Nodes b and c add 10 and 20, and 0 chooses free ports.`,
 		Example: `  firemq cluster local
   firemq cluster local --random-ports --data ./cluster -- --memory-limit 256MiB`,
 		Args: func(c *cobra.Command, args []string) error {
@@ -81,16 +84,13 @@ The nodes ignore the configuration file and FIREMQ_* variables. Flags after -- g
 func (l *localCluster) run(ctx context.Context, extraArgs []string) (err error) {
 	signaled, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer stop()
-	list := []int{5672, 5673, 15672, 25672, 5682, 5683, 15682, 25682, 5692, 5693, 15692, 25692}
-	if l.randomPorts {
-		var release func()
-		list, release, err = ports.Reserve(len(list))
-		defer release()
-		if err != nil {
-			return err
+	defer func() {
+		for _, release := range l.reservations {
+			release()
 		}
-	}
-	if err := l.assignPorts(list); err != nil {
+	}()
+	err = l.assignPorts(extraArgs, l.claimPort)
+	if err != nil {
 		return err
 	}
 	if l.dir == "" {
@@ -124,21 +124,20 @@ func (l *localCluster) run(ctx context.Context, extraArgs []string) (err error) 
 	return context.Cause(ctx)
 }
 
-func (l *localCluster) assignPorts(list []int) error {
-	var addresses []string
-	for _, port := range list {
-		probe, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
+func (l *localCluster) claimPort(host string, port int) (int, error) {
+	if port == 0 {
+		free, release, err := ports.Reserve(1)
+		l.reservations = append(l.reservations, release)
 		if err != nil {
-			return fmt.Errorf("cannot use port %d (%s): free it, or add --random-ports", port, cause(err))
+			return 0, err
 		}
-		addresses = append(addresses, probe.Addr().String())
-		probe.Close()
+		return free[0], nil
 	}
-	for i, name := range []string{"a", "b", "c"} {
-		a := addresses[4*i:]
-		l.nodes = append(l.nodes, &localNode{name: name, amqp: a[0], fire: a[1], http: a[2], peer: a[3]})
+	probe, err := net.Listen("tcp", net.JoinHostPort(host, fmt.Sprint(port)))
+	if err != nil {
+		return 0, fmt.Errorf("cannot use port %d (%s): free it, choose another, or add --random-ports", port, cause(err))
 	}
-	return nil
+	return port, probe.Close()
 }
 
 func (l *localCluster) prepare(extraArgs []string) error {
@@ -157,7 +156,7 @@ func (l *localCluster) prepare(extraArgs []string) error {
 	}
 	var peers []string
 	for _, n := range l.nodes {
-		peers = append(peers, n.name+"="+n.peer)
+		peers = append(peers, n.name+"="+n.addresses[peerFlag])
 	}
 	l.sharedArgs = append([]string{
 		"--config", config, "--cluster-secret-file", secret, "--cluster-peers", strings.Join(peers, ","),
@@ -200,10 +199,11 @@ func (l *localCluster) runNode(ctx context.Context, n *localNode) error {
 		return err
 	}
 	defer log.Close()
-	cmd := exec.CommandContext(ctx, self, append([]string{
-		"--node-name", n.name, "--data", filepath.Join(l.dir, n.name), "--cluster-listen", n.peer,
-		"--amqp", n.amqp, "--fire", n.fire, "--http", n.http,
-	}, l.sharedArgs...)...)
+	args := append([]string{"--node-name", n.name, "--data", filepath.Join(l.dir, n.name)}, l.sharedArgs...)
+	for flag, address := range n.addresses { // the last value of a flag applies
+		args = append(args, "--"+flag, address)
+	}
+	cmd := exec.CommandContext(ctx, self, args...)
 	cmd.Stderr, cmd.WaitDelay = log, localStopTimeout
 	cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool {
 		return strings.HasPrefix(v, "FIREMQ_") || strings.HasPrefix(v, "RABBITMQ_")
@@ -237,7 +237,7 @@ func (l *localCluster) awaitReady(ctx context.Context) error {
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: time.Second}
 	for _, n := range l.nodes {
 		for {
-			if res, err := client.Get("http://" + n.http + "/healthz?ready"); err == nil {
+			if res, err := client.Get("http://" + n.addresses["http"] + "/healthz?ready"); err == nil {
 				if res.Body.Close(); res.StatusCode == http.StatusOK {
 					break
 				}
@@ -254,14 +254,17 @@ func (l *localCluster) awaitReady(ctx context.Context) error {
 
 func (l *localCluster) printBanner() {
 	var table strings.Builder
-	var hosts []string
 	w := tabwriter.NewWriter(&table, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "  NODE\tPID\tAMQP 0-9-1\tMANAGEMENT")
 	for _, n := range l.nodes {
-		fmt.Fprintf(w, "  %s\t%d\tamqp://%s\thttp://%s\n", n.name, n.pid.Load(), n.amqp, n.http)
-		hosts = append(hosts, n.fire)
+		fmt.Fprintf(w, "  %s\t%d\tamqp://%s\thttp://%s\n", n.name, n.pid.Load(), n.addresses["amqp"], n.addresses["http"])
 	}
 	w.Flush()
+	for _, flag := range localListeners {
+		if l.nodes[0].addresses[flag] != "" && !slices.Contains([]string{"amqp", "fire", "http", peerFlag}, flag) {
+			fmt.Fprintf(&table, "\n  --%-9s %s", flag, l.addresses(flag))
+		}
+	}
 	l.printf(`The cluster is ready. The default user is guest, with the password guest.
 
 %s
@@ -270,7 +273,15 @@ func (l *localCluster) printBanner() {
   Data, logs  %s
 
 Kill a node to test failover. Ctrl-C stops the cluster.
-`, &table, strings.Join(hosts, ","), l.nodes[0].http, l.dir)
+`, &table, l.addresses("fire"), l.nodes[0].addresses["http"], l.dir)
+}
+
+func (l *localCluster) addresses(flag string) string {
+	var all []string
+	for _, n := range l.nodes {
+		all = append(all, n.addresses[flag])
+	}
+	return strings.Join(all, ",")
 }
 
 func (l *localCluster) printf(format string, args ...any) {

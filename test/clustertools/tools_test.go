@@ -86,7 +86,8 @@ type cluster struct {
 
 func start(t *testing.T, dir, restartAfter string) (c cluster) {
 	cmd := exec.Command(brokertest.Binary(t), "cluster", "local", "--random-ports", "--data", dir,
-		"--restart-after", restartAfter, "--", "--cluster-election-timeout", brokertest.ElectionTimeout)
+		"--restart-after", restartAfter, "--", "--cluster-election-timeout", brokertest.ElectionTimeout,
+		"--kafka", "0", "--http=127.0.0.1:0")
 	cmd.Stderr, cmd.SysProcAttr = os.Stderr, brokertest.DieWithParent(syscall.SIGTERM)
 	out, err := cmd.StdoutPipe()
 	if err != nil || cmd.Start() != nil {
