@@ -84,9 +84,10 @@ func TestMigrateStreams(t *testing.T) {
 	src.fill("occupied", 5, 16)
 	dest.declare("occupied", streamType)
 	dest.fill("occupied", 1, 16)
-	contains(t, startFireMQ(t).migrateFrom(src, 0), "stream 'a' in vhost '/' is not copied: start FireMQ with --stream")
-	contains(t, dest.migrateFrom(src, 0), "3000 stream messages copied", "'occupied' in vhost '/' is not copied", "stored consumer offsets")
+	contains(t, startFireMQ(t).migrateFrom(src, 1), "stream 'a' in vhost '/' is not copied: start FireMQ with --stream")
+	contains(t, dest.migrateFrom(src, 1), "3000 stream messages copied", "'occupied' in vhost '/' is not copied", "stored consumer offsets")
 	dest.checkNumbered("occupied", 1)
+	src.call("DELETE", "/api/queues/%2F/occupied", nil)
 
 	src.fill("a", 10, 16)
 	contains(t, dest.migrateFrom(src, 0), "10 stream messages copied")

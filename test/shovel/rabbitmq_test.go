@@ -5,6 +5,7 @@ package shovel_test
 import (
 	"flag"
 	"os/exec"
+	"strings"
 	"testing"
 
 	"github.com/firemq/firemq/internal/must"
@@ -90,5 +91,20 @@ func TestInteropMigrate(t *testing.T) {
 	for _, q := range queues {
 		equal(t, q+" on RabbitMQ", src.depth(q), 0)
 		t.Logf("%s: all %d messages arrived, with %d duplicates", q, each, dest.drain(q, each))
+	}
+}
+
+func TestInteropMigrateStates(t *testing.T) {
+	src, dest := startRabbitMQ(t), startFireMQ(t)
+	checkLateArrivals(t, src, dest)
+	checkDestinationLimits(t, src, dest)
+
+	src.hideMessages() // the command starts before the statistics show them
+	out := dest.migrateFrom(src, 1, "--timeout", "5s")
+	contains(t, out, hiddenMessages...)
+	if strings.HasPrefix(brokertest.RabbitMQVersion(), "4.2.") {
+		contains(t, out, "\n11 messages moved")
+	} else {
+		contains(t, out, "\n7 messages moved", "'retry' in vhost '/': 4 ")
 	}
 }

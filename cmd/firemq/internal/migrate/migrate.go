@@ -4,6 +4,9 @@
 // the messages of queues with shovels that run in FireMQ, and copies streams over the stream protocol.
 // RabbitMQ removes a message only after FireMQ has confirmed it. All progress is stored in the two
 // brokers, so another run resumes an interrupted one.
+//
+// A shovel reaches only ready messages. The migration therefore repeats rounds over all queues until
+// surveys of the source find no message in any state.
 package migrate
 
 import (
@@ -35,18 +38,26 @@ type migration struct {
 	document map[string]any // the definitions to import
 	queues   []*migratedQueue
 	report   migrationReport
+
+	selected  *regexp.Regexp                // --queues
+	planned   map[api.Object]*migratedQueue // the queues to move and the streams to copy
+	passes    int                           // shovels started
+	copied    int64                         // messages of streams
+	verifying bool                          // the last round found nothing to move or to wait for
 }
 
 type migrationReport struct {
 	api.ImportReport
 	Queues  []*migratedQueue `json:"queues"` // those with messages
 	Streams []*migratedQueue `json:"streams,omitempty"`
+
+	Unmovable []api.Contents `json:"unmovable,omitempty"`
 }
 
 // Run plans a migration, prints its report, and carries it out once it is confirmed.
 func Run(ctx context.Context, command Command, o Options) error {
 	m := &migration{
-		o: o, command: command, calls: ctx,
+		o: o, command: command, calls: ctx, planned: map[api.Object]*migratedQueue{},
 		source:     migrationSource{url: o.From, amqpURL: o.FromAMQP},
 		fromStream: streamEndpoint{flag: o.FromStream},
 		toStream:   streamEndpoint{flag: o.ToStream},
@@ -59,6 +70,7 @@ func (m *migration) run(ctx context.Context) error {
 	if err != nil {
 		return usagef("--queues: %s", err)
 	}
+	m.selected = selected
 	if m.o.Timeout <= 0 {
 		return usagef("--timeout must be positive")
 	}
@@ -73,11 +85,17 @@ func (m *migration) run(ctx context.Context) error {
 		return err
 	}
 	if !m.o.DefinitionsOnly {
-		if err := m.planMessages(ctx, selected); err != nil {
+		if err := m.planMessages(ctx); err != nil {
 			return err
 		}
 	}
 	if err := m.checkDistinct(ctx); err != nil {
+		return err
+	}
+	if !m.o.DefinitionsOnly {
+		err = m.planRemaining(ctx) // can close the connection that checkDistinct looks for
+	}
+	if err != nil {
 		return err
 	}
 	m.checkMQTT()
@@ -95,11 +113,7 @@ func (m *migration) run(ctx context.Context) error {
 			return err
 		}
 	}
-	err = m.moveMessages(ctx)
-	if errors.Is(err, errInterrupted) {
-		return err
-	}
-	return errors.Join(err, m.copyStreams(ctx))
+	return m.transfer(ctx)
 }
 
 func (m *migration) call(method, path string, body any) ([]byte, error) {
@@ -193,23 +207,19 @@ func (m *migration) checkListeners(ctx context.Context) error {
 	return m.findStreamListeners(ctx, &own)
 }
 
-func (m *migration) planMessages(ctx context.Context, selected *regexp.Regexp) error {
+func (m *migration) planMessages(ctx context.Context) error {
 	var all []struct {
 		VHost, Name, Type string
 		Exclusive         bool
 		AutoDelete        bool `json:"auto_delete"`
 	}
-	path := api.Path("queues")
-	if m.o.VHost != "" {
-		path = api.Path("queues", m.o.VHost)
-	}
-	if err := m.source.get(ctx, path+"?disable_stats=true", &all); err != nil {
+	if err := m.source.get(ctx, listPath("queues", m.o.VHost)+"?disable_stats=true", &all); err != nil {
 		return err
 	}
 	for _, found := range all {
 		q := &migratedQueue{VHost: found.VHost, Name: found.Name}
 		switch {
-		case !selected.MatchString(q.Name):
+		case !m.selected.MatchString(q.Name):
 		case found.Exclusive:
 			m.warn("%s is not moved: it is exclusive to its connection", q)
 		case found.AutoDelete:
@@ -230,9 +240,17 @@ func (m *migration) planMessages(ctx context.Context, selected *regexp.Regexp) e
 			}
 			m.explainDownstream(q)
 			m.queues = append(m.queues, q)
-			if q.Messages, q.left = counts.Messages, counts.Messages; q.Messages > 0 {
+			m.planned[q.object()] = q
+			q.Messages, q.left = counts.Messages, counts.Messages
+			if q.Messages > 0 {
 				m.report.Queues = append(m.report.Queues, q)
 			}
+		}
+	}
+	for _, q := range m.report.Queues {
+		// Other errors can wait for the check before the move, when the queue has been imported.
+		if err := m.checkLimits(ctx, q); wouldDrop(err) {
+			m.warn("%s is not moved: %s", q, err)
 		}
 	}
 	return nil
@@ -253,7 +271,7 @@ func (m *migration) printReport() error {
 			p = fmt.Appendf(p, "%10d  %s\n", n, section)
 		}
 	}
-	total, _ := m.totals()
+	_, total := m.totals()
 	p = fmt.Appendf(p, "Messages to move: %d\n", total)
 	for _, q := range r.Queues {
 		p = fmt.Appendf(p, "%10d  %s\n", q.Messages, q)
@@ -263,6 +281,15 @@ func (m *migration) printReport() error {
 	}
 	for _, q := range r.Streams {
 		p = fmt.Appendf(p, "%10d  %s\n", q.Messages, q)
+	}
+	if len(r.Unmovable) > 0 {
+		p = append(p, "Messages that cannot be moved now:\n"...)
+	}
+	for _, c := range r.Unmovable {
+		if m.planned[c.Object] != nil {
+			c.Total -= c.States[ready]
+		}
+		p = fmt.Appendf(p, "%10d  %s\n", c.Total, describe(c))
 	}
 	for _, text := range r.Warnings {
 		p = fmt.Appendln(p, "warning:", console.Printable(text))

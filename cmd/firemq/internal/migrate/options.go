@@ -18,6 +18,7 @@ type Options struct {
 	Timeout                              time.Duration // without progress
 
 	Yes, DryRun, DefinitionsOnly, MessagesOnly, WithShovels, JSON bool
+	LeaveMessages, AllowDrops                                     bool
 
 	In         io.Reader
 	Out, Err   io.Writer

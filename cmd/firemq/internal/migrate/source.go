@@ -22,6 +22,8 @@ import (
 
 const requestTimeout = 2 * time.Minute
 
+var errNotFound = errors.New("404 Not Found")
+
 // migrationSource reads the broker that is being migrated. It acknowledges no message.
 type migrationSource struct {
 	url, amqpURL string // the flags
@@ -32,16 +34,23 @@ type migrationSource struct {
 	link       *sourceLink // nil, or open in linkVHost
 	linkVHost  string
 	linkName   string // unique to the link
+
+	lag time.Duration // for how long a message can be missing from surveys
 }
 
 type brokerOverview struct {
-	ClusterName string `json:"cluster_name"`
-	Version     string `json:"product_version"`
-	Listeners   []struct {
+	ClusterName  string `json:"cluster_name"`
+	Version      string `json:"product_version"`
+	Runtime      string `json:"erlang_full_version"`
+	NoStatistics bool   `json:"disable_stats"`
+	Listeners    []struct {
 		Protocol string
 		Port     int
 	}
 }
+
+// isFireMQ cannot use the product name, which is a setting.
+func (o *brokerOverview) isFireMQ() bool { return strings.HasPrefix(o.Runtime, "Go ") }
 
 // port returns 0 if no listener has the protocol.
 func (o *brokerOverview) port(protocol string) int {
@@ -100,8 +109,11 @@ func (s *migrationSource) get(ctx context.Context, path string, into any) error 
 		return fmt.Errorf("cannot reach RabbitMQ at %s: %w; check --from and the management plugin", client.URL, err)
 	}
 	if r, ok := errors.AsType[*apiclient.Refusal](err); ok {
-		return fmt.Errorf("GET %s: %d %s; --from needs RabbitMQ's management URL and an administrator",
-			address, r.Status, http.StatusText(r.Status))
+		status := errNotFound
+		if r.Status != http.StatusNotFound {
+			status = fmt.Errorf("%d %s", r.Status, http.StatusText(r.Status))
+		}
+		return fmt.Errorf("GET %s: %w; --from needs RabbitMQ's management URL and an administrator", address, status)
 	}
 	if err == nil {
 		err = api.Decode(body, into)

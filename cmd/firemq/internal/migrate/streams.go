@@ -96,6 +96,7 @@ func (m *migration) planStream(ctx context.Context, q *migratedQueue) error {
 			"and stored consumer offsets and publisher sequences are not copied")
 	}
 	m.report.Streams = append(m.report.Streams, q)
+	m.planned[q.object()] = q
 	return nil
 }
 
@@ -111,15 +112,10 @@ func (m *migration) hasOtherContent(q *migratedQueue) (bool, error) {
 }
 
 func (m *migration) copyStreams(ctx context.Context) error {
-	if m.report.Streams == nil {
-		return nil
-	}
-	ctx, stop := console.Interruptible(ctx)
-	defer stop()
-	copied, failed := int64(0), 0
+	failed := 0
 	for _, q := range m.report.Streams {
 		n, err := m.copyStream(ctx, q)
-		copied += n
+		m.copied += n
 		if ctx.Err() != nil {
 			return errInterrupted
 		}
@@ -131,7 +127,7 @@ func (m *migration) copyStreams(ctx context.Context) error {
 	if failed > 0 {
 		return fmt.Errorf("%d of %d streams were not copied completely: fix the problems above and run the command again", failed, len(m.report.Streams))
 	}
-	return m.command.Say("%d stream messages copied", copied)
+	return nil
 }
 
 // copyStream retries until the stream has made no progress for the timeout.
