@@ -206,3 +206,21 @@ func TestExchangeRoutesAtOnceBeforeItsFormat(t *testing.T) {
 	n.expectHeld(0)
 	n.expectWhenDue("q", "m")
 }
+
+func TestOnPublishRoutingWithoutExtensions(t *testing.T) {
+	for _, byPolicy := range []bool{false, true} {
+		n := newTestNode(t)
+		n.noExtensions = true
+		n.restart()
+		if byPolicy {
+			n.declareDelayed()
+			n.ok(n.b.PutPolicy(policyOf(t, "p", "later", "exchanges", 0, false, table.Table{word("delayed-routing", "on-publish")})))
+		} else {
+			n.declareDelayed(word("x-delayed-routing", "on-publish"))
+		}
+		n.bindDelayed("q")
+		n.putDelayed("later", "", "a")
+		n.ok(n.UnbindQueue("q", "later", "", nil))
+		n.expectWhenDue("q", "a")
+	}
+}

@@ -11,8 +11,11 @@ type knownAddresses struct {
 	*transcode.Addresses
 }
 
-// addresses returns nil unless the stream is a partition of a super stream. No lock is held.
+// addresses returns the routing keys that consumers do not see as keys, or nil. No lock is held.
 func (q *Queue) addresses() *transcode.Addresses {
+	if q.b.opt.KafkaSuperStreamKeys {
+		return nil
+	}
 	t := &q.b.topo
 	known := q.stream.addresses.Load()
 	if known != nil && known.version == t.version.Load() {
@@ -25,7 +28,8 @@ func (q *Queue) addresses() *transcode.Addresses {
 	return known.Addresses
 }
 
-// streamAddresses is Queue.addresses without the cache, for a pass of compaction.
+// streamAddresses is Queue.addresses for a pass of compaction. It ignores KafkaSuperStreamKeys,
+// because all messages of a partition can have the same routing key, and only one would be kept.
 func (b *Broker) streamAddresses(vhost, stream string) *transcode.Addresses {
 	b.topo.RLock()
 	defer b.topo.RUnlock()

@@ -25,6 +25,7 @@ type Kafka struct {
 	Partitions       int // of a new topic that names no number; 0: 1
 
 	PermissionPrefixes bool // see kafka.Options
+	SuperStreamKeys    bool // see broker.Options
 
 	Limits         kafka.Limits
 	ProducerExpiry time.Duration // 0: one day
@@ -78,6 +79,11 @@ var kafkaSettings = []Setting{
 		Flag: "kafka-partitions", Section: "kafka", Key: "partitions", Default: "1", Arg: "count", kind: count,
 		Help:  "number of partitions of a new topic, unless the client specifies it",
 		apply: field(func(c *Config) *int { return &c.Options.Kafka.Partitions }, countWithin(1, broker.MaxPartitions)),
+	},
+	{
+		Flag: "kafka-super-stream-keys", Section: "kafka", Key: "super_stream_keys", Default: "false", kind: boolean,
+		Help:  "give Kafka consumers the routing key of a message that was published to a super stream as its key",
+		apply: field(func(c *Config) *bool { return &c.Options.Kafka.SuperStreamKeys }, parseBool),
 	},
 	kafkaDuration("transaction_max_timeout", "15m", "highest transaction.timeout.ms that a producer may set",
 		func(k *Kafka) *time.Duration { return &k.Limits.MaxTransactionTimeout }),

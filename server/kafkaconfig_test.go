@@ -14,6 +14,7 @@ func init() {
 		"kafka-vhost": names, "kafka-anonymous-user": names, "kafka-anonymous-pass": names,
 		"kafka-anonymous": boolSamples, "kafka-certificate-login": boolSamples, "kafka-auto-create": boolSamples,
 		"kafka-permission-prefixes": boolSamples,
+		"kafka-super-stream-keys":   boolSamples,
 		"kafka-partitions": {
 			good: []sample{{"3", ""}, {"1024", ""}},
 			bad:  []sample{{"0", "between 1 and 1024"}, {"1025", "between 1 and 1024"}},

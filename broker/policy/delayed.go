@@ -20,7 +20,10 @@ func (c Compatibility) RoutesWhenDue(args, definition table.Table) bool {
 	if !isDelayedRouting(v) {
 		v, _ = definition.Get(delayedRouting)
 	}
-	return !c.Extensions || v.Str == routeWhenDue
+	if !isDelayedRouting(v) {
+		return !c.Extensions
+	}
+	return v.Str == routeWhenDue
 }
 
 // CheckDelayedRouting validates the argument of a new exchange, and reports whether it has one.

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -59,7 +60,16 @@ func TestInteropApacheKafkaDefaults(t *testing.T) {
 
 func TestPartitionAddressIsNotAKey(t *testing.T) {
 	t.Parallel()
-	n := startFireMQ(t)
+	checkPartitionAddress(t, "")
+}
+
+func TestSuperStreamKeysAreShownButNotCompacted(t *testing.T) {
+	t.Parallel()
+	checkPartitionAddress(t, "0", "--kafka-super-stream-keys")
+}
+
+func checkPartitionAddress(t *testing.T, key string, flags ...string) {
+	n := startFireMQ(t, flags...)
 	s := newScene(t, n.Addr("kafka"), "table")
 	s.create(2, "cleanup.policy=compact", "segment.ms=1", "min.cleanable.dirty.ratio=0")
 	ch := s.channel(n.AMQPURL)
@@ -73,9 +83,9 @@ func TestPartitionAddressIsNotAKey(t *testing.T) {
 	for _, r := range s.read(0, 0, 5) {
 		got = append(got, string(r.Value)+":"+string(r.Key))
 	}
-	s.equal("exchanges and keys", got, "[table: amq.fanout: table: amq.fanout: amq.direct:0]")
+	s.equal("exchanges and keys", got, fmt.Sprintf("[table:%[1]s amq.fanout:%[1]s table:%[1]s amq.fanout:%[1]s amq.direct:0]", key))
 	must.Succeed(t, ch.ExchangeDelete(s.name, false, false))
-	s.equal("the key is null without the exchange", s.read(0, 0, 1)[0].Key == nil, true)
+	s.equal("the key is null without the exchange", s.read(0, 0, 1)[0].Key == nil, key == "")
 }
 
 func TestInternalTopicsAreReserved(t *testing.T) {
