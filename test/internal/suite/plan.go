@@ -30,7 +30,7 @@ var jobs = map[string][]step{
 	"upgrade":      {{selects: of("upgrade"), packages: 1, parallel: 1}},
 
 	// These repeat tests of other jobs.
-	"oracle-next": {{selects: of("oracle"), packages: 2, parallel: 2}},
+	"oracle-next": {{selects: dependsOnSeries, packages: 2, parallel: 2}},
 	"race":        {{selects: isCore, race: true, short: true, packages: 2, parallel: 2}},
 	"more-race": {
 		{selects: raceTestsOf("test", "system", "more-clients"), race: true, packages: 2, parallel: 2},
@@ -126,6 +126,9 @@ var corePackages = []string{
 func of(job string) func(test) bool {
 	return func(t test) bool { return t.job == job }
 }
+
+// dependsOnSeries selects the tests that are repeated with the next series of RabbitMQ.
+func dependsOnSeries(t test) bool { return t.job == "oracle" || t.name == "TestInteropMigrateStates" }
 
 // isSeeded selects the tests that can have smaller inputs in the first tier, and a fixed seed.
 func isSeeded(t test) bool { return t.job == "test" && t.seeded }
