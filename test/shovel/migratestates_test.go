@@ -77,7 +77,7 @@ func TestMigrateNamesWhatRemains(t *testing.T) {
 	contains(t, dest.migrateFrom(src, 0, "--queues", "none"), "not selected: exchange 'later'")
 
 	src.addUser("admin", "administrator", ".*") // guest cannot log in through a proxy
-	older := http.NewServeMux() // a release without the inventory
+	older := http.NewServeMux()                 // a release without the inventory
 	older.Handle("/api/inventory/", http.NotFoundHandler())
 	older.Handle("/", httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: src.addr("http")}))
 	proxy := httptest.NewServer(older)
