@@ -31,10 +31,13 @@ type queueForecast struct {
 	q        *Queue
 	settings *effective
 	trial    *queue.Trial // nil until a message may have to leave
-	busy     bool         // its dead letters are being followed
+	// busy means that the forecast does not follow dead letters into it. It is either part of a cycle,
+	// which would recurse once for each message, or a bounded queue that a transfer is emptying.
+	busy bool
 
-	added      int // messages that the action puts into it
-	addedBytes int64
+	added       int // messages that the action puts into it
+	growth      int // added, minus those that have left the trial
+	growthBytes int64
 }
 
 func newForecast(b *Broker) *forecast {
@@ -118,13 +121,14 @@ func (p *queueForecast) hasRoom(size int) bool {
 	}
 	p.q.mu.Lock()
 	defer p.q.mu.Unlock()
-	return p.q.sm.HasRoom(&p.settings.Config, p.added+1, p.addedBytes+int64(size))
+	return p.q.sm.HasRoom(&p.settings.Config, p.growth+1, p.growthBytes+int64(size))
 }
 
 // add counts a message that the queue accepts without removing one.
 func (p *queueForecast) add(size int) {
 	p.added++
-	p.addedBytes += int64(size)
+	p.growth++
+	p.growthBytes += int64(size)
 }
 
 // force is add for a message that may push others out.
@@ -141,6 +145,10 @@ func (p *queueForecast) remove(batch []queue.Dead) {
 	if len(batch) > 1 {
 		runtime.Gosched() // as in pacer.count
 	}
+	p.growth -= len(batch)
+	for i := range batch {
+		p.growthBytes -= int64(batch[i].Entry.Size)
+	}
 	if p.settings.DeadLetterExchange == nil {
 		p.Lost[inventory.Ready] += len(batch)
 		return
@@ -148,7 +156,7 @@ func (p *queueForecast) remove(batch []queue.Dead) {
 	p.busy = true
 	for i := range batch {
 		forwarded, certain := p.deadLetter(&batch[i])
-		if forwarded || p.settings.AtLeastOnce() { // which retains it until a target accepts it
+		if forwarded || certain && p.settings.AtLeastOnce() { // which retains it until a target accepts it
 			p.DeadLettered++
 			continue
 		}
@@ -182,7 +190,7 @@ func (p *queueForecast) deadLetter(d *queue.Dead) (forwarded, certain bool) {
 		target := p.f.of(q)
 		overflow := target.settings.Config.Overflow
 		switch {
-		case target.busy: // a cycle, which would recurse once for each message
+		case target.busy:
 			certain = false
 		case overflow == queue.DropHead || target.hasRoom(len(m.Body())):
 			target.force(&m.Attributes, len(m.Body()))

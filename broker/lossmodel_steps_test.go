@@ -163,6 +163,9 @@ func (m *lossModel) previewed(s *modelStep, action func(*Review) *Error) {
 		m.log("    %s", e)
 		s.preview[0] -= e.Uncertain
 	}
+	if s.preview[0] < r.Lost { // "whose own limits then apply"
+		s.preview[1] += len(m.bodies(func(msg modelMessage) bool { return msg.queue == "dead" }))
+	}
 	if len(s.deleted) == 0 && slices.ContainsFunc(modelQueues, m.hasIdleConsumer) {
 		s.preview[0] = 0
 	}
@@ -245,6 +248,7 @@ func (m *lossModel) transferSome(s *modelStep) {
 	})
 	shown, done := results[0], results[len(results)-1]
 	same := shown.Done == done.Done && shown.Failed == done.Failed && shown.Dropped == done.Dropped
+	exact = exact && s.preview[0] == s.preview[1]
 	m.require(same || !exact || exposesExpired, "the preview was %+v, and the result %+v", shown, done)
 	s.moved, s.lossless = done.Done, !a.AllowDrops && !exposesExpired
 	if exposesExpired { // such a message leaves when it becomes the head, which is no loss by the action

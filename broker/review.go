@@ -56,11 +56,11 @@ func (r *Review) approvePurge(q *Queue) *Error {
 	if r == nil {
 		return nil
 	}
-	e := Effect{Object: objectOf(q), Lost: contents(q).Messages}
-	if n := e.Lost[inventory.Unacked]; n > 0 {
+	all := contents(q)
+	e := Effect{Object: all.Object, Lost: all.Messages.Waiting()}
+	if n := all.Messages[inventory.Unacked]; n > 0 {
 		e.Note("It keeps %s that consumers have not acknowledged.", inventory.Messages(n))
 	}
-	e.Lost[inventory.Unacked], e.Lost[inventory.InTransit] = 0, 0
 	return r.Approve(e)
 }
 

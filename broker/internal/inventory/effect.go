@@ -50,7 +50,7 @@ func (e Effect) String() string {
 		text += " loses no messages."
 	}
 	if e.Uncertain > 0 {
-		text += fmt.Sprintf(" Up to %d of them may reach a dead-letter queue instead.", e.Uncertain)
+		text += fmt.Sprintf(" Up to %d of them may reach a dead-letter queue instead, whose own limits then apply.", e.Uncertain)
 	}
 	if e.DeadLettered > 0 {
 		text += fmt.Sprintf(" It dead-letters %s.", Messages(e.DeadLettered))

@@ -54,6 +54,12 @@ func (inv Inventory) Total() (total int) {
 	return total
 }
 
+// Waiting omits the messages that a consumer or another queue is taking. A purge removes the rest.
+func (inv Inventory) Waiting() Inventory {
+	inv[Unacked], inv[InTransit] = 0, 0
+	return inv
+}
+
 // ByName returns the states that have messages, by their names in the API.
 func (inv Inventory) ByName() map[string]int {
 	counts := map[string]int{}
