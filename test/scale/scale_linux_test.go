@@ -83,16 +83,23 @@ func (r *bench) memory() float64 {
 	defer tick.Stop()
 	for i := range readings {
 		<-tick.C
-		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", r.broker.Pid()))
-		must.Succeed(r, err)
-		_, rest, _ := strings.Cut(string(status), "RssAnon:")
-		kib, err := strconv.ParseFloat(strings.Fields(rest)[0], 64)
+		kib, err := r.anonymousKiB()
 		must.Succeed(r, err)
 		if i == 0 || kib < lowest {
 			lowest = kib
 		}
 	}
 	return lowest * 1024
+}
+
+func (r *bench) anonymousKiB() (float64, error) {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", r.broker.Pid()))
+	if err != nil {
+		return 0, err
+	}
+	_, rest, _ := strings.Cut(string(status), "RssAnon:")
+	number, _, _ := strings.Cut(rest, "kB")
+	return strconv.ParseFloat(strings.TrimSpace(number), 64)
 }
 
 // step runs f while the probe measures, and reports how long f took and how long the probe had to wait.
@@ -223,7 +230,9 @@ func (r *bench) fillWith(ch *amqp.Channel, exchange, key string, n int, m amqp.P
 		}
 		all <- true
 	}()
-	m.Body = []byte("0123456789abcdef")
+	if m.Body == nil {
+		m.Body = []byte("0123456789abcdef")
+	}
 	for range n {
 		must.Succeed(r, ch.Publish(exchange, key, false, false, m))
 	}
