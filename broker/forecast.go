@@ -73,12 +73,8 @@ func (f *forecast) report(r *Review) {
 
 // noteLifetime warns of settings that remove the added messages later.
 func (p *queueForecast) noteLifetime() {
-	cfg := &p.settings.Config
-	switch {
-	case p.Kind == inventory.Stream && cfg.MaxBytes >= 0:
-		p.Note("It keeps only about the newest %d bytes.", cfg.MaxBytes)
-	case p.Kind == inventory.Queue && cfg.MessageTTL > 0:
-		p.Note("Its messages expire after %d ms.", cfg.MessageTTL)
+	if ttl := p.settings.Config.MessageTTL; ttl > 0 {
+		p.Note("Its messages expire after %d ms.", ttl)
 	}
 	if !p.q.durable {
 		p.Note("It is not durable, so a restart deletes its messages.")

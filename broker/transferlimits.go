@@ -62,8 +62,11 @@ func (x *transfer) Stopped() bool { return x.Deed != Replay && len(x.stopped) > 
 
 // NeedsBodies implements browse.Executor.
 func (x *transfer) NeedsBodies() bool {
-	counting := x.Stopped() || x.forecast != nil && !x.AllowDrops // a drop can depend on the priority
-	return x.Deed == Replay || x.Deed != Delete && !counting
+	if x.Deed == Delete || x.Stopped() {
+		return false
+	}
+	// A preview needs them for the origin, the priority or the size in a stream.
+	return x.forecast == nil || x.Deed == Replay || x.AllowDrops || x.queue(x.To).q.IsStream()
 }
 
 // preview adds a message to the forecast instead of the batch.

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/firemq/firemq/broker/message"
@@ -31,6 +32,30 @@ func TestMoveKeepsWhatItsDestinationWouldDrop(t *testing.T) {
 			n.expect("from", c.left)
 			n.expect("dead", "")
 		})
+	}
+}
+
+func TestMoveStopsAtTheSizeLimitOfAStream(t *testing.T) {
+	n := newTestNode(t)
+	n.classic("from")
+	n.classic("to", word("x-queue-type", "stream"), number("x-max-length-bytes", 35_000), number("x-stream-max-segment-size-bytes", 1000))
+	n.put("from", repeated(strings.Repeat("m", 10_000), 10))
+	move := Transfer{Browse: Browse{Queue: "from"}, Deed: Move, To: "to"}
+	var shown Transferred
+	n.dryRun(func(*Review) (e *Error) {
+		shown, e = n.Transfer(&move)
+		return e
+	})
+	if r := n.transfer(move); r.Done != 3 || r.Failed != 7 || shown.Done != 3 {
+		t.Fatalf("the preview was %+v, and the result %+v", shown, r)
+	}
+	move.AllowDrops, move.Limit = true, 1
+	dropped := 0
+	for range 7 {
+		dropped += n.transfer(move).Dropped
+	}
+	if stored := n.b.VHostTotals("/").Stored; dropped == 0 || stored+dropped != 10 {
+		t.Errorf("%d of 10 messages are stored, and %d were reported as dropped", stored, dropped)
 	}
 }
 

@@ -11,10 +11,10 @@ type methodCount struct{ all, exported int }
 // brokerMethods has the number of methods that package broker declares on its central types. These
 // types point at each other, so each method can reach all state and needs a whole broker to test.
 var brokerMethods = map[string]methodCount{
-	"Broker":  {all: 206, exported: 123},
+	"Broker":  {all: 204, exported: 123},
 	"Conn":    {all: 167, exported: 100},
 	"Channel": {all: 138, exported: 55},
-	"Queue":   {all: 141, exported: 34},
+	"Queue":   {all: 140, exported: 34},
 }
 
 func TestBrokerTypesDoNotGrow(t *testing.T) {

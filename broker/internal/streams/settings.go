@@ -125,6 +125,14 @@ func (s *Stream) configureCompaction(c *stream.Config, cleanup policy.Cleanup) {
 	}
 }
 
+// SizeLimit returns the size in bytes beyond which retention removes segments, or -1.
+func (s *Settings) SizeLimit() int64 {
+	if s.Compacts && !s.Deletes {
+		return -1
+	}
+	return s.maxBytes()
+}
+
 // maxBytes returns -1 for no limit.
 func (s *Settings) maxBytes() int64 { return max(s.Own.With(s.inherited).Config.MaxBytes, -1) }
 
