@@ -100,7 +100,7 @@ func TestBrowse(t *testing.T) {
 	}
 	for query, reason := range map[string]string{
 		"state=gone": "state must be", "property=contenttype=x": "contenttype is not a message property: content_type, ", "cursor=x": "invalid cursor", "count=0": "count must be a number", "count=x": "count must be a number",
-		"body=(&use_regex=true": "not a valid regular expression", "state=unacked&cursor=ready.0.0.0": "different state", "older_than=x": "not_integer",
+		"body=(&use_regex=true": "not a valid regular expression", "state=unacked&cursor=ready.0.0.0": "different state", "older_than=x": "number of seconds",
 		"encoding=z": "Unsupported encoding", "body=" + strings.Repeat("x", 5000): "longer than",
 	} {
 		if a := c.do("GET", path+"?"+query, nil); a.status != 400 || !strings.Contains(a.reason(), reason) {

@@ -1,9 +1,12 @@
 package mgmt
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
+	"math"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -24,13 +27,12 @@ func (r *request) filter() (*broker.Filter, error) {
 		m := make(map[string]any)
 		for _, p := range r.QueryArgs().PeekMulti(param) {
 			name, value, given := strings.Cut(string(p), "=")
-			if _, repeated := m[name]; repeated {
-				return nil, badRequestf("the %s %s is given twice: use one regular expression", param, name)
-			}
-			m[name] = nil
+			var condition any
 			if given {
-				m[name] = value
+				condition = value
 			}
+			earlier, _ := m[name].([]any)
+			m[name] = append(earlier, condition)
 		}
 		if len(m) > 0 {
 			b[key] = m
@@ -43,8 +45,8 @@ func (r *request) filter() (*broker.Filter, error) {
 //
 //	exchange, routing_key     texts; with use_regex routing_key is an expression, as all up to the next
 //	body                      a part of it
-//	headers, properties       objects of name and value; null: it must be there
-//	older_than, newer_than    seconds
+//	headers, properties       objects of name and value; null: it must be there; a list: all must match
+//	older_than, newer_than    seconds, with a precision of milliseconds
 func filterOf(b body) (*broker.Filter, error) {
 	f := new(broker.Filter)
 	regex, err := b.Bool("use_regex", false)
@@ -82,6 +84,9 @@ func filterOf(b body) (*broker.Filter, error) {
 		if err != nil {
 			return nil, err
 		}
+		if s == "amq.default" {
+			s = ""
+		}
 		set = true
 		f.Exchange = &s
 	}
@@ -94,19 +99,11 @@ func filterOf(b body) (*broker.Filter, error) {
 			if key == "properties" && !slices.Contains(propertyNames, name) {
 				return nil, badRequestf("%s is not a message property: %s", name, strings.Join(propertyNames, ", "))
 			}
-			n := broker.NamedText{Name: name}
-			switch v := m[name].(type) {
-			case nil:
-			case string, json.Number, bool:
-				t, e := broker.NewText(fmt.Sprint(v), regex)
-				if e != nil {
-					return nil, refusal(e)
-				}
-				n.Text = t
-			default:
-				return nil, badRequestf("the value of %s must be a string or a number", name)
+			conditions, err := conditionsOf(name, m[name], regex)
+			if err != nil {
+				return nil, err
 			}
-			*to = append(*to, n)
+			*to = append(*to, conditions...)
 			set = true
 		}
 	}
@@ -115,20 +112,41 @@ func filterOf(b body) (*broker.Filter, error) {
 		if _, ok := b[key]; !ok {
 			continue
 		}
-		n, err := b.Int(key, 0)
-		if err != nil {
-			return nil, err
-		}
-		if n < 0 || n > 1<<40 {
+		seconds, err := strconv.ParseFloat(fmt.Sprint(cmp.Or(b[key], "0")), 64)
+		if err != nil || math.IsNaN(seconds) || seconds < 0 || seconds > 1<<40 {
 			return nil, badRequestf("%s must be a number of seconds", key)
 		}
-		*to = now - int64(n)*1000
+		*to = now - int64(math.Round(seconds*1000))
 		set = true
 	}
 	if !set {
 		return nil, nil
 	}
 	return f, nil
+}
+
+// conditionsOf reads the value, or the list of values, that a header or property must match.
+func conditionsOf(name string, value any, regex bool) ([]broker.NamedText, error) {
+	values, _ := value.([]any)
+	if len(values) == 0 { // an empty list is refused below, because it would match every message
+		values = []any{value}
+	}
+	conditions := make([]broker.NamedText, len(values))
+	for i, v := range values {
+		conditions[i].Name = name
+		switch v.(type) {
+		case nil:
+		case string, json.Number, bool:
+			text, e := broker.NewText(fmt.Sprint(v), regex)
+			if e != nil {
+				return nil, refusal(e)
+			}
+			conditions[i].Text = text
+		default:
+			return nil, badRequestf("the value of %s must be a string or a number", name)
+		}
+	}
+	return conditions, nil
 }
 
 // propertyNames are those of messages as JSON has them, headers aside.

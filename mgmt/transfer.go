@@ -174,7 +174,8 @@ func emptyPattern(filter body) string {
 	for _, key := range []string{"headers", "properties"} {
 		values, _ := filter[key].(map[string]any)
 		for _, name := range sortedKeys(values) {
-			if regex && values[name] == "" {
+			list, _ := values[name].([]any)
+			if regex && (values[name] == "" || slices.Contains(list, "")) {
 				return "value for " + name
 			}
 		}

@@ -73,7 +73,6 @@ func TestTransfer(t *testing.T) {
 	}
 	c.responds("POST "+work+"/delete", object{"filter": object{"routing_key": "", "headers": object{"id": ""}}}, 200, `"done":0`)
 	c.responds("POST "+work+"/copy", object{"filter": object{"body": ""}, "all": true, "to": "other"}, 200, `"done":2`)
-	c.responds("GET "+work+"?header=id=1&header=id", nil, 400, "given twice")
 	c.addUser("app", "management").grant("/", ".*", "^other$", ".*").want(401, "POST", work+"/move", object{"all": true, "to": "other"})
 	if content("work") != "b1 c" {
 		t.Error(content("work"))
