@@ -29,7 +29,8 @@ type ctl struct {
 	url, user, pass, vhost string
 	data                   string
 	tls                    clientTLS
-	asJSON                 bool
+	asJSON, dryRun         bool
+	maxLost                uint              // applies only if the flag is set; see guarded
 	client                 *apiclient.Client // see connect
 	base                   *url.URL          // of client's broker
 	c                      *cobra.Command    // the verb; set before it runs
@@ -68,7 +69,7 @@ Use --json for machine-readable output.`,
 	})
 	root.AddCommand(slices.Concat(x.showVerbs(), x.topologyVerbs(), x.messageVerbs(), x.browseVerbs(), x.transferVerbs(), x.diagnoseVerbs(), x.userVerbs(), x.policyVerbs(), x.shovelVerbs(), x.federationVerbs(), x.brokerVerbs())...)
 	root.AddCommand(slices.Concat(x.superStreamVerbs(), x.kafkaVerbs(), x.mqttVerbs(), x.topicPermissionVerbs(), x.limitVerbs())...)
-	root.AddCommand(x.backupVerb(), x.acknowledgeLossesVerb())
+	root.AddCommand(x.backupVerb(), x.acknowledgeLossesVerb(), x.inventoryVerb())
 	return root
 }
 
@@ -213,10 +214,14 @@ func (x *ctl) exchange(method, path string, body any, header ...string) ([]byte,
 		r.Header.Set(header[i], header[i+1])
 	}
 	p, responseHeader, err := client.Do(ctx, r)
-	if err != nil {
-		return nil, nil, x.explain(err, path)
+	return p, responseHeader, x.explain(err, path)
+}
+
+func decodeResponse(p []byte, v any) error {
+	if err := api.Decode(p, v); err != nil {
+		return fmt.Errorf("invalid response from the management API: %w", err)
 	}
-	return p, responseHeader, nil
+	return nil
 }
 
 // send returns a successful response, whose body the caller must close.
@@ -336,6 +341,10 @@ func refused(r *apiclient.Refusal, path string) error {
 	case text == "vhost_not_found", text == "vhost_or_user_not_found", text == "queue_not_found", text == "exchange_not_found",
 		status == http.StatusNotFound && (r.Code == "Object Not Found" || r.Reason == nil):
 		text = absent(path, text)
+	case strings.Contains(text, "not_integer") && strings.Contains(path, "/messages"):
+		text = "this broker accepts only ages in whole seconds: round the age, or upgrade the broker"
+	case strings.HasPrefix(text, "allow_drops is not known"), strings.HasPrefix(text, "selection is not known"):
+		text = "this broker does not support --allow-drops and --selection: upgrade it"
 	case status == http.StatusTooManyRequests:
 		text += ": wait a second, then retry with the correct --user and --pass"
 	}
@@ -358,7 +367,7 @@ func missingObject(reason any) string {
 // absent says what is not there, by the path of the request and the API's reason: "firemq ctl list" shows what is.
 func absent(path, reason string) string {
 	path, _, _ = strings.Cut(strings.TrimPrefix(path, api.Path("")), "?")
-	parts := strings.Split(path, "/")
+	parts := strings.Split(strings.TrimPrefix("/"+path, api.PreviewPrefix), "/")[1:]
 	for i := range parts {
 		if p, err := url.PathUnescape(parts[i]); err == nil {
 			parts[i] = printable(p)
@@ -446,6 +455,8 @@ func (x *ctl) say(format string, args ...any) error {
 	return err
 }
 
+func (x *ctl) printJSON(v any) error { return json.NewEncoder(x.t.out).Encode(v) }
+
 // raw prints JSON as it came.
 func (x *ctl) raw(p []byte) error {
 	_, err := fmt.Fprintf(x.t.out, "%s\n", bytes.TrimSpace(p))
@@ -464,7 +475,7 @@ func (x *ctl) brokerVerbs() []*cobra.Command {
 	addVHost.Flags().StringVar(&description, "description", "", "description of the vhost")
 	addVHost.Flags().StringVar(&queueType, "default-queue-type", "", "type of queues declared without x-queue-type: classic, quorum or stream")
 	deleteVHost := x.verb("delete-vhost VHOST", "Delete a vhost and all its queues, exchanges and messages", func(a []string) error {
-		return x.change("DELETE", api.Path("vhosts", a[0]), nil, "vhost %s deleted", printable(a[0]))
+		return x.destroy("DELETE", api.Path("vhosts", a[0]), nil, "vhost %s deleted", printable(a[0]))
 	})
 	// trace writes the other settings of the vhost again, because a PUT replaces them.
 	trace := func(on bool, said string) error {
@@ -527,5 +538,5 @@ func (x *ctl) brokerVerbs() []*cobra.Command {
 		return x.say("connection %s closed", printable(a[0]))
 	})
 	closeConnection.Flags().StringVar(&reason, "reason", "", "reason to send to the client")
-	return []*cobra.Command{addVHost, deleteVHost, traceOn, traceOff, export, load, closeConnection}
+	return []*cobra.Command{addVHost, x.destructive(deleteVHost), traceOn, traceOff, export, load, closeConnection}
 }

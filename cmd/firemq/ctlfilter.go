@@ -1,9 +1,12 @@
 package main
 
 import (
+	"encoding/json"
+	"errors"
 	"fmt"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -15,7 +18,7 @@ import (
 type pick struct {
 	exchange, key, body  string
 	headers, properties  []string
-	olderThan, newerThan time.Duration
+	olderThan, newerThan ageFlag
 	regex                bool
 	uses                 []string // see notedValue
 }
@@ -24,11 +27,11 @@ func (p *pick) flags(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&p.body, "body", "", "match bodies that contain this `text`")
 	f.StringVar(&p.key, "key", "", "match this routing key")
-	f.StringVar(&p.exchange, "exchange", "", "match messages published to this exchange")
+	f.StringVar(&p.exchange, "exchange", "", "match messages published to this exchange; amq.default is the default exchange")
 	f.StringArrayVarP(&p.headers, "header", "H", nil, "match a header by `name=value`, or by name alone; repeatable")
 	f.StringArrayVar(&p.properties, "property", nil, "match a property such as content_type or message_id, as `name=value`; repeatable")
-	f.DurationVar(&p.olderThan, "older-than", 0, "minimum time in the queue, such as 90s, 12m or 48h")
-	f.DurationVar(&p.newerThan, "newer-than", 0, "maximum time in the queue")
+	f.Var(&p.olderThan, "older-than", "minimum time in the queue, in seconds or such as 500ms, 12m, 48h or 7d")
+	f.Var(&p.newerThan, "newer-than", "maximum time in the queue")
 	f.BoolVar(&p.regex, "regex", false, "treat the key, body and values as regular expressions (RE2)")
 	c.PreRunE = func(*cobra.Command, []string) error { return p.refuseRepeats() }
 	for _, name := range []string{"body", "key", "exchange", "older-than", "newer-than"} {
@@ -36,6 +39,31 @@ func (p *pick) flags(c *cobra.Command) {
 		flag.Value = &notedValue{Value: flag.Value, name: "--" + name, uses: &p.uses}
 		flag.DefValue = ""
 	}
+}
+
+// ageFlag is an age in seconds.
+type ageFlag float64
+
+func (a *ageFlag) Type() string { return "age" }
+
+// String omits the fraction of a whole number. An older broker accepts only that form, so it refuses
+// an age that it cannot apply exactly.
+func (a *ageFlag) String() string { return strconv.FormatFloat(float64(*a), 'f', -1, 64) }
+
+func (a *ageFlag) Set(text string) error {
+	factor := 1.0
+	switch unit := strings.TrimLeft(text, "0123456789."); unit {
+	case "":
+		text += "s"
+	case "d", "D":
+		text, factor = strings.TrimSuffix(text, unit)+"h", 24
+	}
+	d, err := time.ParseDuration(text)
+	if err != nil || d < 0 {
+		return errors.New("expected seconds or an age such as 500ms, 1h30m or 7d")
+	}
+	*a = ageFlag(d.Seconds() * factor)
+	return nil
 }
 
 // notedValue records each use of a flag, because pflag keeps only the last.
@@ -52,15 +80,8 @@ func (v *notedValue) Set(text string) error {
 
 // refuseRepeats keeps a condition from replacing an earlier one, which would select excluded messages.
 func (p *pick) refuseRepeats() error {
-	uses := slices.Clone(p.uses)
-	for flag, pairs := range map[string][]string{"--header ": p.headers, "--property ": p.properties} {
-		for _, pair := range pairs {
-			name, _, _ := strings.Cut(pair, "=")
-			uses = append(uses, flag+name)
-		}
-	}
-	for i, use := range uses {
-		if slices.Contains(uses[:i], use) {
+	for i, use := range p.uses {
+		if slices.Contains(p.uses[:i], use) {
 			return usagef("%s is given twice: use it once, with --regex for alternatives", printable(use))
 		}
 	}
@@ -78,22 +99,17 @@ func (p *pick) object(c *cobra.Command) map[string]any {
 			m[name] = v
 		}
 	}
+	if p.exchange == exchangePath("") { // older brokers know only the empty name
+		m["exchange"] = ""
+	}
 	for key, list := range map[string][]string{"headers": p.headers, "properties": p.properties} {
-		pairs := make(map[string]any)
-		for _, h := range list {
-			name, value, given := strings.Cut(h, "=")
-			pairs[name] = nil
-			if given {
-				pairs[name] = value
-			}
-		}
-		if len(pairs) > 0 {
-			m[key] = pairs
+		if len(list) > 0 {
+			m[key] = conditions(list)
 		}
 	}
-	for name, d := range map[string]time.Duration{"older-than": p.olderThan, "newer-than": p.newerThan} {
+	for name, age := range map[string]ageFlag{"older-than": p.olderThan, "newer-than": p.newerThan} {
 		if c.Flags().Changed(name) {
-			m[strings.ReplaceAll(name, "-", "_")] = int(d.Seconds())
+			m[strings.ReplaceAll(name, "-", "_")] = json.Number(age.String())
 		}
 	}
 	if len(m) > 0 && p.regex {
@@ -102,15 +118,44 @@ func (p *pick) object(c *cobra.Command) map[string]any {
 	return m
 }
 
+// conditions groups NAME and NAME=VALUE by name. It uses a list only for several values, because
+// older brokers refuse lists.
+func conditions(pairs []string) map[string]any {
+	byName := make(map[string]any)
+	for _, pair := range withoutImplied(pairs) {
+		name, value, given := strings.Cut(pair, "=")
+		switch earlier := byName[name].(type) {
+		case string:
+			byName[name] = []string{earlier, value}
+		case []string:
+			byName[name] = append(earlier, value)
+		default:
+			byName[name] = nil
+			if given {
+				byName[name] = value
+			}
+		}
+	}
+	return byName
+}
+
+// withoutImplied omits NAME beside NAME=VALUE, so that older brokers also apply both conditions.
+func withoutImplied(pairs []string) []string {
+	return slices.DeleteFunc(slices.Clone(pairs), func(name string) bool {
+		hasValue := func(pair string) bool { return strings.HasPrefix(pair, name+"=") }
+		return !strings.Contains(name, "=") && slices.ContainsFunc(pairs, hasValue)
+	})
+}
+
 // query is the filter as a URL has it.
 func (p *pick) query(c *cobra.Command) url.Values {
 	q := make(url.Values)
 	for name, v := range p.object(c) {
 		switch name {
 		case "headers":
-			q["header"] = p.headers
+			q["header"] = withoutImplied(p.headers)
 		case "properties":
-			q["property"] = p.properties
+			q["property"] = withoutImplied(p.properties)
 		default:
 			q.Set(name, fmt.Sprint(v))
 		}

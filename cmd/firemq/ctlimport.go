@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -20,7 +19,7 @@ import (
 
 // importVerb is "ctl import". definitions returns the API path for the selected vhost.
 func (x *ctl) importVerb(definitions func() string) *cobra.Command {
-	var dryRun, strict bool
+	var strict bool
 	load := x.verb("import [FILE]", "Load definitions of FireMQ or RabbitMQ from a file, a directory or standard input", func(a []string) error {
 		var p []byte
 		var err error
@@ -40,16 +39,16 @@ func (x *ctl) importVerb(definitions func() string) *cobra.Command {
 			return fmt.Errorf("%s was not loaded: %w", name, err)
 		}
 		path := definitions()
-		if dryRun || strict {
-			if err := x.checkImport(strings.Replace(path, "definitions", "check-definitions", 1), p, dryRun, strict); err != nil {
+		if x.dryRun || strict {
+			if err := x.checkImport(path, p, strict); err != nil {
 				return fmt.Errorf("%s was not loaded: %w", name, err)
 			}
-			if dryRun {
+			if x.dryRun {
 				return nil
 			}
 			path += "?strict=true"
 		}
-		_, header, err := x.exchange("POST", path, p)
+		_, header, err := x.perform("POST", path, p)
 		if no, ok := errors.AsType[*refusal](err); ok && no.status == http.StatusBadRequest {
 			return fmt.Errorf("%s was not loaded: %w", name, err)
 		} else if err != nil {
@@ -57,26 +56,25 @@ func (x *ctl) importVerb(definitions func() string) *cobra.Command {
 		}
 		return x.loaded(api.Warnings(header.Values(api.WarningHeader)), api.Warnings(header.Values(api.NoteHeader)))
 	})
-	load.Flags().BoolVar(&dryRun, "dry-run", false, "print a compatibility report and change nothing")
+	x.destructive(load)
+	load.Flag("dry-run").Usage = "print a compatibility report and the messages that would be lost, and change nothing"
 	load.Flags().BoolVar(&strict, "strict", false, "refuse definitions that contain anything unsupported")
 	return load
 }
 
-// checkImport asks the broker for a compatibility report and prints it if show is set.
-func (x *ctl) checkImport(path string, document []byte, show, strict bool) error {
-	p, _, err := x.exchange("POST", path, document)
+// checkImport asks the broker for a compatibility report, and prints it in a dry run.
+func (x *ctl) checkImport(path string, document []byte, strict bool) error {
+	// The preview also has the report, but older brokers have only this route.
+	p, err := x.call("POST", strings.Replace(path, "definitions", "check-definitions", 1), document)
 	if err != nil {
 		return err
 	}
 	var report api.ImportReport
-	if err := json.Unmarshal(p, &report); err != nil {
+	if err := decodeResponse(p, &report); err != nil {
 		return err
 	}
-	if show {
-		if !x.asJSON {
-			p = formatImportReport(report)
-		}
-		if err := x.raw(p); err != nil {
+	if x.dryRun {
+		if err := x.previewImport(path, document, report); err != nil {
 			return err
 		}
 	}
@@ -86,7 +84,32 @@ func (x *ctl) checkImport(path string, document []byte, show, strict bool) error
 	return nil
 }
 
-func formatImportReport(report api.ImportReport) []byte {
+func (x *ctl) previewImport(path string, document []byte, report api.ImportReport) error {
+	var losses string
+	var exceeded error
+	preview, err := x.preview("POST", path, document)
+	switch {
+	case errors.Is(err, errNoPreviews) && !x.guarded():
+		fmt.Fprintln(x.t.err, "warning: lost messages were not computed, because this broker does not support previews")
+	case err != nil:
+		return err
+	default:
+		preview.Import = nil // its fields are at the top level of the output
+		exceeded = x.checkMaxLost(preview)
+		if len(preview.Effects) > 0 {
+			losses = formatPreview(preview)
+		}
+	}
+	if !x.asJSON {
+		return errors.Join(x.raw(formatImportReport(report, losses)), exceeded)
+	}
+	return errors.Join(x.printJSON(struct {
+		api.ImportReport
+		*api.Preview
+	}{report, preview}), exceeded)
+}
+
+func formatImportReport(report api.ImportReport, losses string) []byte {
 	p := []byte("Supported objects:\n")
 	for _, section := range slices.Sorted(maps.Keys(report.Objects)) {
 		if n := report.Objects[section]; n > 0 {
@@ -99,5 +122,5 @@ func formatImportReport(report api.ImportReport) []byte {
 	for _, text := range report.Notes {
 		p = fmt.Appendln(p, "note:", printable(text))
 	}
-	return fmt.Appendf(p, "Dry run: nothing was changed. Warnings: %d.", len(report.Warnings))
+	return fmt.Appendf(p, "%s%s Warnings: %d.", losses, nothingChanged, len(report.Warnings))
 }

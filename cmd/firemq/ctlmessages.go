@@ -57,7 +57,7 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 			}
 			all.Messages = append(all.Messages, b.Messages...)
 			all.Scanned += b.Scanned
-			all.Cursor, all.More = b.Cursor, b.More
+			all.Cursor, all.More, all.Selection = b.Cursor, b.More, b.Selection
 			if all.Stream != nil && b.Stream != nil {
 				b.Stream.Gaps = append(all.Stream.Gaps, b.Stream.Gaps...)
 			}
@@ -185,109 +185,6 @@ func (x *ctl) browsed(list []api.Browsed) error {
 	return w.Flush()
 }
 
-// messagesWere begins a sentence about n messages.
-func messagesWere(n int) string {
-	if n == 1 {
-		return "1 message was"
-	}
-	return count(n, "message") + " were"
-}
-
-// transferVerbs copy, move, delete and replay messages.
-func (x *ctl) transferVerbs() []*cobra.Command {
-	var (
-		p            pick
-		sequences    []int64
-		all, through bool
-		limit        int
-		done         string // what became of them
-	)
-	// ask sends requests until everything that fits is treated, or limit messages are.
-	ask := func(queue, deed string, more map[string]any) error {
-		body := map[string]any{"all": all}
-		for k, v := range more {
-			body[k] = v
-		}
-		if f := p.object(x.c); len(f) > 0 {
-			body["filter"] = f
-		}
-		if len(sequences) > 0 {
-			body["sequences"] = sequences
-		}
-		if !all && body["filter"] == nil && body["sequences"] == nil {
-			return usagef("select messages with --all, --sequence or a filter such as --body: see %s --help", x.c.CommandPath())
-		}
-		var total api.Transferred
-		for {
-			body["limit"] = min(limit-total.Done, 10_000)
-			answer, err := x.call("POST", api.Path("queues", x.vhost, queue, "messages", deed), body)
-			if err != nil {
-				if total.Done > 0 {
-					err = fmt.Errorf("%w; %s %s before", err, messagesWere(total.Done), done)
-				}
-				return err
-			}
-			var r api.Transferred
-			if err := api.Decode(answer, &r); err != nil {
-				return fmt.Errorf("invalid response from the management API: %w", err)
-			}
-			total.Done += r.Done
-			total.Failed += r.Failed
-			total.Scanned += r.Scanned
-			total.More, total.Cursor = r.More, r.Cursor
-			if total.Reason == "" {
-				total.Reason = r.Reason
-			}
-			if !r.More || total.Done >= limit {
-				break
-			}
-			body["cursor"] = r.Cursor
-		}
-		switch {
-		case x.asJSON:
-			out, err := json.Marshal(total)
-			if err != nil {
-				return err
-			}
-			return x.raw(out)
-		case total.Failed > 0:
-			return fmt.Errorf("%s %s, %d left: %s", messagesWere(total.Done), done, total.Failed, total.Reason)
-		case total.Done == 0:
-			return x.say("no matching messages")
-		}
-		if err := x.say("%s %s", count(total.Done, "message"), done); err != nil || !total.More {
-			return err
-		}
-		return x.say("--limit %d reached; more messages may match", limit)
-	}
-	picks := func(c *cobra.Command) *cobra.Command {
-		p.flags(c)
-		f := c.Flags()
-		f.Int64SliceVar(&sequences, "sequence", nil, "comma-separated sequence `numbers`, as shown by browse")
-		f.BoolVar(&all, "all", false, "select all messages, unless a filter is given")
-		f.IntVar(&limit, "limit", 1_000_000, "maximum number of messages")
-		return c
-	}
-	move := picks(x.verb("move QUEUE TO", "Move messages that match a filter to another queue", func(a []string) error {
-		done = "moved"
-		return ask(a[0], "move", map[string]any{"to": a[1]})
-	}))
-	dup := picks(x.verb("copy QUEUE TO", "Copy messages that match a filter to another queue", func(a []string) error {
-		done = "copied"
-		return ask(a[0], "copy", map[string]any{"to": a[1]})
-	}))
-	remove := picks(x.verb("delete-messages QUEUE", "Delete messages that match a filter", func(a []string) error {
-		done = "deleted"
-		return ask(a[0], "delete", nil)
-	}))
-	replay := picks(x.verb("replay QUEUE", "Return dead letters that match a filter to their original queue", func(a []string) error {
-		done = "replayed"
-		return ask(a[0], "replay", map[string]any{"through_exchange": through})
-	}))
-	replay.Flags().BoolVar(&through, "through-exchange", false, "republish to the original exchange instead of the original queue")
-	return []*cobra.Command{move, dup, remove, replay}
-}
-
 func (x *ctl) messageVerbs() []*cobra.Command {
 	var (
 		count     int
@@ -339,15 +236,18 @@ func (x *ctl) messageVerbs() []*cobra.Command {
 		if err != nil {
 			return err
 		}
-		if x.asJSON {
-			return x.raw(p)
-		}
 		var r struct{ Routed bool }
 		if err := json.Unmarshal(p, &r); err != nil {
 			return fmt.Errorf("invalid response from the management API: %w", err)
 		}
 		if !r.Routed {
-			return errors.New("no queue received the message")
+			err = errors.New("no queue received the message")
+		}
+		if x.asJSON {
+			return errors.Join(x.raw(p), err)
+		}
+		if err != nil {
+			return err
 		}
 		return x.say("published")
 	})

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"net/url"
@@ -22,7 +23,7 @@ func (x *ctl) mqttVerbs() []*cobra.Command {
 		return x.deleteRetained(a[0])
 	})
 	remove.Example = "  firemq ctl delete-retained home/kitchen/temperature\n  firemq ctl delete-retained 'home/#'"
-	return []*cobra.Command{session, x.retainedVerb(), remove}
+	return []*cobra.Command{session, x.retainedVerb(), x.destructive(remove)}
 }
 
 // fetch sends a request and decodes its response into v. With --json it prints the response instead,
@@ -144,15 +145,30 @@ func (x *ctl) retainedVerb() *cobra.Command {
 }
 
 func (x *ctl) deleteRetained(filter string) error {
-	var done api.RetainedDeletion
 	body := map[string]string{"topic_filter": filter}
-	decoded, err := x.fetch("POST", api.Path("mqtt", "retained", x.vhost, "delete"), body, &done)
-	if !decoded {
+	p, _, err := x.perform("POST", api.Path("mqtt", "retained", x.vhost, "delete"), body)
+	if err != nil {
 		return err
 	}
-	if done.Refused > 0 {
-		return fmt.Errorf("%s deleted, %d kept: the user's topic permissions do not allow publishing to them",
-			count(done.Deleted, "retained message"), done.Refused)
+	var done api.RetainedDeletion
+	if err := decodeResponse(p, &done); err != nil {
+		return err
+	}
+	kept := retainedKept(&done, "deleted")
+	if x.asJSON {
+		return errors.Join(x.raw(p), kept)
+	}
+	if kept != nil {
+		return kept
 	}
 	return x.say("%s deleted", count(done.Deleted, "retained message"))
+}
+
+// retainedKept returns an error if a deletion is incomplete. d may be nil.
+func retainedKept(d *api.RetainedDeletion, deleted string) error {
+	if d == nil || d.Refused == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s %s, %d kept: the user's topic permissions do not allow publishing to them",
+		count(d.Deleted, "retained message"), deleted, d.Refused)
 }

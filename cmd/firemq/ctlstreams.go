@@ -113,9 +113,9 @@ func (x *ctl) superStreamVerbs() []*cobra.Command {
 		if err != nil {
 			return err
 		}
-		return x.change("DELETE", api.Path(superStreamsPath, x.vhost, a[0]), nil, "super stream %s deleted", printable(a[0]))
+		return x.destroy("DELETE", api.Path(superStreamsPath, x.vhost, a[0]), nil, "super stream %s deleted", printable(a[0]))
 	})
-	return []*cobra.Command{x.declareSuperStreamVerb(), show, remove}
+	return []*cobra.Command{x.declareSuperStreamVerb(), show, x.destructive(remove)}
 }
 
 func (x *ctl) declareSuperStreamVerb() *cobra.Command {

@@ -155,8 +155,8 @@ func (x *ctl) topologyVerbs() []*cobra.Command {
 		return errors.New("binding not found: --key and --arg must match an entry of firemq ctl list bindings")
 	}))
 
-	purge := x.verb("purge QUEUE", "Remove all ready and delayed messages from a queue", func(a []string) error {
-		_, header, err := x.exchange("DELETE", api.Path("queues", x.vhost, a[0], "contents"), nil)
+	purge := x.verb("purge QUEUE", "Remove all messages from a queue, except unacknowledged ones", func(a []string) error {
+		_, header, err := x.perform("DELETE", api.Path("queues", x.vhost, a[0], "contents"), nil)
 		if err != nil {
 			return err
 		}
@@ -170,6 +170,7 @@ func (x *ctl) topologyVerbs() []*cobra.Command {
 			return x.say("%s: %s removed", result, count(n, "message"))
 		}
 	})
+	purge.Long = purge.Short + ".\n\nThis includes delayed messages, waiting retries and retained dead letters."
 	retryNow := x.verb("retry-now QUEUE", "End the wait of a queue's delayed retries", func(a []string) error {
 		body, _, err := x.exchange("POST", api.Path("queues", x.vhost, a[0], "retries", "release"), nil)
 		if err != nil {
@@ -191,15 +192,18 @@ func (x *ctl) topologyVerbs() []*cobra.Command {
 		return x.change("PUT", api.Path("queues", x.vhost, a[0], "resume"), nil, "queue %s resumed", printable(a[0]))
 	})
 	deleteQueue := x.verb("delete-queue QUEUE", "Delete a queue and its messages", func(a []string) error {
-		return x.change("DELETE", api.Path("queues", x.vhost, a[0])+query(), nil, "queue %s deleted", printable(a[0]))
+		return x.destroy("DELETE", api.Path("queues", x.vhost, a[0])+query(), nil, "queue %s deleted", printable(a[0]))
 	})
 	deleteQueue.Flags().BoolVar(&ifEmpty, "if-empty", false, "delete only if the queue has no ready messages")
 	deleteQueue.Flags().BoolVar(&ifUnused, "if-unused", false, "delete only if the queue has no consumers")
-	deleteExchange := x.verb("delete-exchange EXCHANGE", "Delete an exchange and its bindings", func(a []string) error {
-		return x.change("DELETE", api.Path("exchanges", x.vhost, exchangePath(a[0]))+query(), nil, "exchange %s deleted", printable(a[0]))
+	deleteExchange := x.verb("delete-exchange EXCHANGE", "Delete an exchange and its bindings, and lose the delayed messages that it holds", func(a []string) error {
+		return x.destroy("DELETE", api.Path("exchanges", x.vhost, exchangePath(a[0]))+query(), nil, "exchange %s deleted", printable(a[0]))
 	})
 	deleteExchange.Flags().BoolVar(&ifUnused, "if-unused", false, "delete only if the exchange has no bindings")
-	return []*cobra.Command{declareQueue, declareExchange, bind, unbind, purge, retryNow, pause, resume, deleteQueue, deleteExchange}
+	return []*cobra.Command{
+		declareQueue, declareExchange, bind, unbind, retryNow, pause, resume,
+		x.destructive(purge), x.destructive(deleteQueue), x.destructive(deleteExchange),
+	}
 }
 
 func sameJSON(a, b map[string]any) bool {
@@ -220,14 +224,14 @@ func (x *ctl) policyVerbs() []*cobra.Command {
 		if semantics != "" {
 			body["firemq_semantics"] = semantics
 		}
-		return x.change("PUT", api.Path("policies", x.vhost, a[0]), body, "policy %s set", printable(a[0]))
+		return x.destroy("PUT", api.Path("policies", x.vhost, a[0]), body, "policy %s set", printable(a[0]))
 	})
 	set.Flags().IntVar(&priority, "priority", 0, "if several policies match, the highest priority applies")
 	set.Flags().StringVar(&applyTo, "apply-to", "all", "objects that the policy applies to: all, queues or exchanges")
 	set.Flags().StringVar(&semantics, "semantics", "",
 		"rules by which the policy matches queues: rabbitmq or firemq (default: those of the policy that it replaces)")
 	remove := x.verb("delete-policy POLICY", "Delete a policy", func(a []string) error {
-		return x.change("DELETE", api.Path("policies", x.vhost, a[0]), nil, "policy %s deleted", printable(a[0]))
+		return x.destroy("DELETE", api.Path("policies", x.vhost, a[0]), nil, "policy %s deleted", printable(a[0]))
 	})
-	return []*cobra.Command{set, remove}
+	return []*cobra.Command{x.destructive(set), x.destructive(remove)}
 }
