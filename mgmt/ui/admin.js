@@ -5,6 +5,7 @@ import { federation } from "./federation.js";
 import { ask, form, formDialog, without } from "./form.js";
 import { listPage } from "./list.js";
 import { checkPolicyKeys, policyKeys } from "./policykeys.js";
+import { previewDialog } from "./preview.js";
 import { shovels } from "./shovels.js";
 
 const TAGS = [
@@ -166,7 +167,7 @@ const vhostBody = (v) => ({ description: v.description, tags: v.tags, default_qu
 
 function vhosts(ctx, name) {
   if (name !== undefined) return vhost(ctx, name);
-  const create = () => formDialog("New vhost", [{ name: "name", label: "Name", required: true }, ...vhostFields()], "Create", async (v) => {
+  const create = ({ default_queue_type }) => formDialog("New vhost", [{ name: "name", label: "Name", required: true }, ...vhostFields({ default_queue_type })], "Create", async (v) => {
     if (ctx.vhosts.includes(v.name)) throw new Error(`Vhost ${v.name} already exists.`);
     await put(`/vhosts${path(v.name)}`, vhostBody(v));
     await ctx.loadVHosts();
@@ -176,7 +177,7 @@ function vhosts(ctx, name) {
   return listPage(ctx, {
     title: "Vhosts", what: "vhosts", sort: "name", where: () => "/vhosts", empty: "There are no vhosts.",
     fields: "name,description,tags,messages_ready,messages_stored,messages_unacknowledged,message_stats.publish_details.rate,message_stats.deliver_get_details.rate",
-    actions: button("New vhost", create, "primary"),
+    actions: button("New vhost", () => get("/overview", { columns: "default_queue_type" }).then(create, (e) => toast(e.message)), "primary"),
     columns: [
       { title: "Name", sort: "name", class: "name", cell: (v) => anchor(v.name, "admin", "vhosts", v.name) },
       { title: "Description", cell: (v) => v.description },
@@ -213,12 +214,16 @@ function vhost(ctx, name) {
     ctx.refresh();
     return "Saved.";
   });
-  const remove = () => ask("Delete vhost", `The vhost ${name} will be deleted with its queues, messages, exchanges and policies. Its connections will be closed.`, "Delete", async () => {
-    await del(where);
-    await ctx.loadVHosts();
-    ctx.leave(link("admin", "vhosts"));
-    toast(`Vhost ${name} deleted.`);
-  }, name);
+  const remove = () => previewDialog({
+    title: "Delete vhost", verb: "Delete", typed: name,
+    text: `The vhost ${name} will be deleted with its queues, messages, exchanges and policies. Its connections will be closed.`,
+    request: () => ({ method: "DELETE", where }),
+    done: async () => {
+      await ctx.loadVHosts();
+      ctx.leave(link("admin", "vhosts"));
+      return `Vhost ${name} deleted.`;
+    },
+  });
   const limit = limitForm(ctx, "vhost-limits", name, ["queues", "connections"]);
   return {
     title: name, every: 5000, refresh, missing: `There is no vhost ${name}.`, back: ["admin/vhosts", "All vhosts"],
@@ -235,24 +240,32 @@ const APPLY = ["all", "queues", "classic_queues", "quorum_queues", "streams", "e
 
 function policies(ctx) {
   const body = h("div", {}), operator = h("div", {});
-  const edit = (kind, p) => formDialog(p ? `Policy ${p.name}` : kind === "policies" ? "New policy" : "New operator policy", [
+  const fields = (kind, p) => [
     { name: "name", label: "Name", required: true, value: p?.name, readonly: p !== undefined },
     p ? null : { name: "vhost", label: "Vhost", type: "select", options: ctx.vhosts, value: ctx.vhost || "/" },
     { name: "pattern", label: "Pattern", value: p?.pattern, placeholder: "^orders\\.", hint: "Regular expression for queue or exchange names", required: true },
     { name: "apply", label: "Applies to", type: "select", options: kind === "policies" ? APPLY : APPLY.filter((a) => a !== "exchanges" && a !== "all"), value: p?.["apply-to"] ?? "queues" },
     { name: "priority", label: "Priority", type: "number", value: p?.priority ?? 0, hint: "The matching policy with the highest priority applies" },
     { name: "definition", label: "Definition", type: "json", rows: 5, wide: true, value: JSON.stringify(p?.definition ?? {}, null, 2), hint: `Such as {"max-length": 1000}. Valid keys: ${policyKeys(kind !== "policies").join(", ")}.` },
-  ].filter(Boolean), "Save", async (v) => {
-    checkPolicyKeys(v.definition, kind !== "policies", p?.definition);
-    if (!p) await refuseExisting(path(kind, v.vhost, v.name), `Policy ${v.name}`);
-    await put(`/${kind}${path(p?.vhost ?? v.vhost, p?.name ?? v.name)}`, without({ pattern: v.pattern, "apply-to": v.apply, priority: v.priority, definition: v.definition }));
+  ].filter(Boolean);
+  const changed = (text) => {
     ctx.refresh();
-    return `Policy ${p?.name ?? v.name} saved.`;
+    return text;
+  };
+  const edit = (kind, p) => previewDialog({
+    title: p ? `Policy ${p.name}` : kind === "policies" ? "New policy" : "New operator policy", verb: "Save", kind: "primary", fields: fields(kind, p),
+    request: async (v) => {
+      const where = path(kind, p?.vhost ?? v.vhost, p?.name ?? v.name);
+      checkPolicyKeys(v.definition, kind !== "policies", p?.definition);
+      if (!p) await refuseExisting(where, `Policy ${v.name}`);
+      return { method: "PUT", where, body: without({ pattern: v.pattern, "apply-to": v.apply, priority: v.priority, definition: v.definition }) };
+    },
+    done: (_, v) => changed(`Policy ${v.name} saved.`),
   });
-  const remove = (kind, p) => ask("Delete policy", `${p.name} will no longer apply to matching queues and exchanges.`, "Delete", async () => {
-    await del(`/${kind}${path(p.vhost, p.name)}`);
-    ctx.refresh();
-    return "Policy deleted.";
+  const remove = (kind, p) => previewDialog({
+    title: "Delete policy", verb: "Delete", text: `${p.name} will no longer apply to matching queues and exchanges.`,
+    request: () => ({ method: "DELETE", where: path(kind, p.vhost, p.name) }),
+    done: () => changed("Policy deleted."),
   });
   const list = (kind, rows, mayChange) => table(kind === "policies" ? "Policies" : "Operator policies", [
     { title: "Name", class: "name", cell: (p) => p.name }, { title: "Vhost", cell: (p) => p.vhost }, { title: "Pattern", cell: (p) => h("code", {}, p.pattern) },
@@ -297,9 +310,15 @@ function definitions(ctx) {
       } catch (e) {
         throw new Error(`${v.file.name} is not JSON: ${e.message}`);
       }
-      await call("POST", of(v.vhost), { body: v.file });
-      await ctx.loadVHosts();
-      return `${v.file.name} imported.`;
+      previewDialog({
+        title: `Import ${v.file.name}`, verb: "Import", kind: "primary",
+        request: () => ({ method: "POST", where: of(v.vhost), body: v.file }),
+        details: (preview) => preview.import.warnings ?? [],
+        done: async () => {
+          await ctx.loadVHosts();
+          return `${v.file.name} imported.`;
+        },
+      });
     },
   }], { label: "Import definitions" });
   return {

@@ -101,7 +101,7 @@ export const exchangeName = (name) => (name === "" ? "amq.default" : name);
 
 // call sends one request and gives the decoded answer. Errors: ApiError, Unreachable, AbortError.
 export async function call(method, where, { query, body, headers, signal, raw } = {}) {
-  const params = new URLSearchParams(Object.entries(query ?? {}).filter(([, v]) => v !== undefined && v !== ""));
+  const params = new URLSearchParams(Object.entries(query ?? {}).flatMap(([k, v]) => [v].flat().map((one) => [k, one])).filter(([, v]) => v !== undefined && v !== ""));
   // The browser would resolve the names "." and ".." as a path, so they go in the query.
   const segments = where.split("/").map((segment, i) => {
     if (segment !== "." && segment !== "..") return segment;
@@ -139,6 +139,7 @@ export async function send(method, url, { body, headers, signal, raw, cookies })
   if (answer.ok) return value;
   const e = new ApiError(answer.status, value?.error, readable(value?.reason));
   e.value = value;
+  e.headers = answer.headers;
   if (answer.status === 401 && (value?.error === "not_authorized" || value?.reason === "Not management user")) onLogout(e);
   throw e;
 }

@@ -1,11 +1,12 @@
 // Exchanges: the list, and the page of one.
-import { del, exchangeName, get, path, put } from "./api.js";
+import { exchangeName, get, path, put } from "./api.js";
 import { Chart, drawRates, window } from "./chart.js";
-import { anchor, badge, button, card, date, facts, fill, h, heading, link, num, objectFacts, rate, toast } from "./dom.js";
-import { ask, formDialog } from "./form.js";
+import { anchor, badge, button, card, date, facts, fill, h, heading, link, num, objectFacts, rate } from "./dom.js";
+import { formDialog } from "./form.js";
 import { findingsFor } from "./health.js";
 import { listPage } from "./list.js";
 import { binder, bindingList, exchangeLink, publisher, tabs } from "./messages.js";
+import { previewDialog } from "./preview.js";
 
 const TYPES = ["direct", "fanout", "topic", "headers", "x-consistent-hash", "x-modulus-hash", "x-random", "x-local-random", "x-jms-topic", "x-message-deduplication", "x-delayed-message"];
 
@@ -80,10 +81,14 @@ function exchange(ctx, vhost, name) {
     drawRates(flow, x.message_stats, { publish_in: "In", publish_out: "Out" }, 60);
     fill(details, facts([["Vhost", x.vhost], ["Type", x.type], ["Durable", x.durable ? "yes" : "no"], ["Auto-delete", x.auto_delete ? "yes" : "no"], ["Internal", x.internal ? "yes" : "no"], ["Policy", x.policy], ...held(x)]), h("h3", {}, "Arguments"), objectFacts(x.arguments));
   };
-  const remove = () => ask("Delete exchange", `The exchange ${shown} and its bindings will be deleted.`, "Delete", async () => {
-    await del(where);
-    ctx.leave(link("exchanges"));
-    toast(`Exchange ${shown} deleted.`);
+  const remove = () => previewDialog({
+    title: "Delete exchange", verb: "Delete",
+    text: `The exchange ${shown} and its bindings will be deleted.`,
+    request: () => ({ method: "DELETE", where }),
+    done: () => {
+      ctx.leave(link("exchanges"));
+      return `Exchange ${shown} deleted.`;
+    },
   });
 
   return {

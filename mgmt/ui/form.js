@@ -40,13 +40,14 @@ function input(field, id) {
     default:
       return h("input", {
         ...props, type: field.type ?? "text", placeholder: field.placeholder, value: field.value ?? "", readonly: field.readonly,
-        min: field.min, max: field.max, accept: field.accept, autocomplete: field.autocomplete ?? "off", spellcheck: "false", autocapitalize: "off",
+        min: field.min, max: field.max, step: field.step, accept: field.accept, autocomplete: field.autocomplete ?? "off", spellcheck: "false", autocapitalize: "off",
       });
   }
 }
 
 // form has the fields { name, label, type, value, required, hint }, a row of buttons { text, run, kind }, and says what
 // went wrong. run gets the values; the text that it gives is shown as done. A button with leave has no use for them.
+// A button with enabled() follows that condition whenever the form's updateButtons is called.
 export function form(list, buttons, { label, more } = {}) {
   const inputs = new Map();
   const row = (f) => {
@@ -59,9 +60,12 @@ export function form(list, buttons, { label, more } = {}) {
   };
   const problem = h("p", { class: "problem", role: "alert" });
   const controls = buttons.map((b, i) => h("button", { type: i === 0 ? "submit" : "button", class: b.kind ?? (i === 0 ? "primary" : ""), onclick: i === 0 ? undefined : () => (b.leave ? b.leave() : el.reportValidity() && act(b)) }, b.text));
+  let running = false;
+  const updateButtons = () => buttons.forEach((b, i) => (controls[i].disabled = (running && !b.leave) || b.enabled?.() === false));
   const act = async (b) => {
     fill(problem);
-    buttons.forEach((b, i) => (controls[i].disabled = !b.leave));
+    running = true;
+    updateButtons();
     try {
       const values = {};
       for (const [f, i] of inputs) values[f.name] = read(f, i);
@@ -70,13 +74,15 @@ export function form(list, buttons, { label, more } = {}) {
     } catch (e) {
       fill(problem, e.message);
     }
-    for (const c of controls) c.disabled = false;
+    running = false;
+    updateButtons();
   };
   const el = h("form", { "aria-label": label, onsubmit: (e) => (e.preventDefault(), act(buttons[0])) },
     h("div", { class: "fields" }, list.map(row)),
     more && h("details", {}, h("summary", {}, more.title), h("div", { class: "fields" }, more.fields.map(row))),
     problem, h("div", { class: "buttons" }, controls));
-  return el;
+  updateButtons();
+  return Object.assign(el, { updateButtons });
 }
 
 // dialog shows content above the page until close is called or the user leaves it.
@@ -101,12 +107,12 @@ export function formDialog(title, list, text, run, options = {}) {
   }], { label: title, more: options.more }));
 }
 
-// ask lets the user think again before something is lost. typed: what must be typed first.
-export function ask(title, text, verb, run, typed) {
+// confirmation is the form that ends a dialog. typed: what must be typed first.
+export function confirmation({ title, verb, run, typed, enabled, kind = "danger" }, close) {
   const list = typed === undefined ? [] : [{ name: "typed", label: `Type ${typed} to confirm`, required: true }];
-  dialog(title, (close) => [h("p", {}, text), form(list, [
+  return form(list, [
     {
-      text: verb, kind: "danger", run: async (v) => {
+      text: verb, kind, enabled, run: async (v) => {
         if (typed !== undefined && v.typed !== typed) throw new Error("The name does not match.");
         const done = await run();
         close();
@@ -114,7 +120,12 @@ export function ask(title, text, verb, run, typed) {
       },
     },
     { text: "Cancel", leave: close },
-  ], { label: title })]);
+  ], { label: title });
+}
+
+// ask lets the user think again before something is lost. For messages, see preview.js.
+export function ask(title, text, verb, run, typed) {
+  dialog(title, (close) => [h("p", {}, text), confirmation({ title, verb, run, typed }, close)]);
 }
 
 // without drops what was left empty.

@@ -77,7 +77,7 @@ export function pagedList(ctx, o, chooser) {
   };
 
   return {
-    refresh,
+    refresh, filter,
     content: [
       h("div", { class: "filter" }, filter, h("label", { class: "inline" }, regex, "Regular expression"), size, chooser?.button),
       problem, h("section", { class: "card flush" }, body), foot,

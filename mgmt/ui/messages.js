@@ -1,9 +1,10 @@
 // What the pages of queues and exchanges have in common: publishing, reading and binding.
 import { del, exchangeName, get, path, post } from "./api.js";
 import { badge, button, bytes, card, duration, fill, h, link, num, objectFacts, plural, table } from "./dom.js";
-import { ask, dialog, form, without } from "./form.js";
+import { ask, form, without } from "./form.js";
 import { pagedList } from "./list.js";
 import { SHOWN, messageRow, messageTable } from "./messagetable.js";
+import { previewDialog } from "./preview.js";
 
 // publisher is a form that publishes to an exchange; key: the routing key, unless the user gives it.
 export function publisher(ctx, vhost, exchange, key) {
@@ -50,7 +51,7 @@ const STEP = 5000; // messages of one request: so often progress is shown, and C
 /** Returns the conditions of filterOf in words. @param {Record<string, any>} f */
 function describeFilter(f) {
   const value = (text) => (f.use_regex ? `/${text}/` : `"${text}"`);
-  const pairs = (noun, all = {}) => Object.entries(all).map(([name, text]) => `the ${noun} ${name}${text === null ? "" : ` = ${value(text)}`}`);
+  const pairs = (noun, all = {}) => Object.entries(all).flatMap(([name, texts]) => texts.map((text) => `the ${noun} ${name}${text === null ? "" : ` = ${value(text)}`}`));
   return [
     f.body && `${value(f.body)} in the body`, f.routing_key && `the routing key ${value(f.routing_key)}`, f.exchange && `the exchange "${f.exchange}"`,
     ...pairs("header", f.headers), ...pairs("property", f.properties),
@@ -58,63 +59,81 @@ function describeFilter(f) {
   ].filter(Boolean).join(" and ");
 }
 
+/** @typedef {{ done: number, failed: number, dropped: number, more: boolean, reason?: string }} Transferred */
+
 // treat asks how, and then treats messages in steps until it is through or the user leaves. picked are sequence numbers;
 // without any, all that fit the filter are meant. then is called when something was done.
-function treat(vhost, queue, name, picked, filter, then) {
+function treat(vhost, queue, name, { picked, selection, filter }, then) {
   const deed = DEEDS[name];
-  const which = picked.length > 0 ? { sequences: picked } : filter ? { filter } : { all: true };
+  const which = picked.length > 0 ? { sequences: picked, selection } : filter ? { filter } : { all: true };
   const whichText = picked.length > 0 ? (picked.length === 1 ? "Applies to the selected message." : `Applies to the ${num(picked.length)} selected messages.`)
     : filter ? `Applies to the ready messages of ${queue} with ${describeFilter(filter)}, in delivery order, including those not shown.`
       : `Applies to all ready messages of ${queue}, in delivery order, up to the maximum.`;
-  const said = h("p", { class: "quiet", "aria-live": "polite" });
-  const run = async (v, el, close) => {
-    const limit = picked.length || v.limit;
-    const body = without({ ...which, to: v.to, through_exchange: v.through_exchange || undefined });
-    let done = 0, failed = 0, reason, next = { more: true };
+  /** @param {Transferred} t */
+  const gone = (t) => (t.more ? 0 : Math.max(0, picked.length - t.done - t.failed));
+  /** @param {Transferred} t */
+  const caveats = (t) => [
+    t.reason?.replace(/add --allow-drops \(.*\)$/, "select Allow drops."),
+    gone(t) > 0 && `${plural(gone(t), "is", "are")} no longer in the queue.`,
+    picked.length === 0 && t.more && "More messages may match.",
+  ];
+  /** @type {import("./preview.js").Perform} */
+  const perform = async ({ where, body }, { transfer: shown }, progress) => {
+    const pinned = { ...body, selection: shown.selection, allow_drops: shown.dropped > 0 ? body.allow_drops : undefined };
+    const total = { done: 0, failed: 0, dropped: 0, more: true };
     try {
-      while (next.more && done < limit && el.isConnected) {
-        next = await post(`/queues${path(vhost, queue)}/messages/${name}`, { ...body, cursor: next.cursor, limit: Math.min(STEP, limit - done) });
-        done += next.done;
-        failed += next.failed;
-        reason ??= next.reason;
-        fill(said, `${num(done)} ${deed.done}…`);
+      while (total.more && total.done < shown.done && progress.isConnected) {
+        const next = await post(where, { ...pinned, cursor: total.cursor, limit: Math.min(STEP, shown.done - total.done) });
+        for (const counter of ["done", "failed", "dropped"]) total[counter] += next[counter];
+        Object.assign(total, { more: next.more, cursor: next.cursor, reason: total.reason ?? next.reason });
+        fill(progress, `${num(total.done)} ${deed.done}…`);
       }
     } catch (e) {
-      if (done === 0) throw e;
-      reason = e.message; // what is done is done
-    } finally {
-      fill(said);
-      if (done > 0) then();
+      if (total.done === 0) throw e;
+      total.reason = e.message; // what is done is done
     }
-    const gone = picked.length > 0 && el.isConnected ? picked.length - done - failed : 0;
-    const limited = picked.length === 0 && next.more && done >= limit && "The maximum was reached; more messages may match.";
-    const told = [`${num(done)} ${deed.done}.`, limited, failed > 0 && `${num(failed)} failed and ${failed === 1 ? "remains" : "remain"} in the queue.`, reason, gone > 0 && `${plural(gone, "is", "are")} no longer in the queue.`].filter(Boolean).join(" ");
-    if (failed > 0 || reason || gone > 0) {
-      if (el.isConnected) throw new Error(told);
-      return told;
+    if (total.done > 0) then();
+    // The action stops at the previewed count, so only the preview has seen the messages after it.
+    if (total.more && total.done === shown.done) {
+      Object.assign(total, { more: shown.more, failed: Math.max(total.failed, shown.failed), reason: total.reason ?? shown.reason });
     }
-    close();
+    const { done, failed, dropped, reason } = total;
+    const told = [
+      `${num(done)} ${deed.done}.`, dropped > 0 && `The destination dropped ${num(dropped)}.`,
+      failed > 0 && `${num(failed)} failed and ${failed === 1 ? "remains" : "remain"} in the queue.`, ...caveats(total),
+    ].filter(Boolean).join(" ");
+    if ((failed > 0 || reason || gone(total) > 0) && progress.isConnected) throw new Error(told);
     return told;
   };
-  dialog(`${deed.title} messages`, (close) => [h("p", {}, whichText, " ", deed.text), form([
-    deed.to && { name: "to", label: "Destination queue", required: true },
-    deed.through && { name: "through_exchange", label: "Republish to the original exchange", type: "checkbox", hint: "Routes by the current bindings instead of directly to the original queue" },
-    picked.length === 0 && { name: "limit", label: "Maximum", type: "number", value: 1000, min: 1, required: true },
-  ].filter(Boolean), [
-    { text: deed.title, kind: deed.kind, run: (v, el) => run(v, el, close) },
-    { text: "Cancel", leave: close },
-  ], { label: `${deed.title} messages` }), said]);
+  previewDialog({
+    title: `${deed.title} messages`, text: `${whichText} ${deed.text}`, verb: deed.title, kind: deed.kind ?? "primary",
+    fields: [
+      deed.to && { name: "to", label: "Destination queue", required: true },
+      picked.length === 0 && { name: "limit", label: "Maximum", type: "number", value: 1000, min: 1, required: true },
+      deed.through && { name: "through_exchange", label: "Republish to the original exchange", type: "checkbox", hint: "Routes by the current bindings instead of directly to the original queue" },
+      name !== "delete" && { name: "allow_drops", label: "Allow drops", type: "checkbox", hint: "Continues when a full destination drops messages" },
+    ].filter(Boolean),
+    request: (v) => ({ method: "POST", where: `/queues${path(vhost, queue)}/messages/${name}`, body: { limit: picked.length, ...which, ...v } }),
+    details: ({ transfer: t }) => [
+      `${plural(t.done, "message")} will be ${deed.done}.`, t.failed > 0 && `${num(t.failed)} cannot be ${deed.done}:`, ...caveats(t),
+    ].filter(Boolean),
+    perform, done: (told) => told,
+  });
 }
 
-const named = (text) => {
-  if (!text) return undefined;
-  const at = text.indexOf("=");
-  return at < 0 ? { [text]: null } : { [text.slice(0, at)]: text.slice(at + 1) };
-};
+/** Groups the conditions NAME and NAME=VALUE by name. @param {...string} texts */
+function named(...texts) {
+  const byName = new Map();
+  for (const text of texts.filter(Boolean)) {
+    const [name, ...value] = text.split("=");
+    byName.set(name, [...(byName.get(name) ?? []), value.length > 0 ? value.join("=") : null]);
+  }
+  return byName.size > 0 ? Object.fromEntries(byName) : undefined;
+}
 
 // filterOf is a search as the body of a request has it; undefined if it is for all messages.
 function filterOf(v) {
-  const filter = without({ body: v.body, routing_key: v.routing_key, exchange: v.exchange, headers: named(v.header), properties: named(v.property), older_than: v.older_than, newer_than: v.newer_than });
+  const filter = without({ body: v.body, routing_key: v.routing_key, exchange: v.exchange, headers: named(v.header, v.header2), properties: named(v.property), older_than: v.older_than, newer_than: v.newer_than });
   return Object.keys(filter).length > 0 ? { ...filter, use_regex: v.use_regex } : undefined;
 }
 
@@ -133,7 +152,7 @@ function browser(ctx, vhost, queue, stream) {
   const tools = h("div", { class: "tools", role: "group", "aria-label": "Message actions", hidden: true });
   const all = h("input", { type: "checkbox", onchange: () => (boxes.forEach((b) => (b.checked = all.checked)), count()) });
   const target = h("span", { class: "quiet", "aria-live": "polite" });
-  let shown, looked, boxes, filter, last, requests = 0;
+  let shown, looked, boxes, selection, filter, last, requests = 0;
   const formState = () => new URLSearchParams(new FormData(el)).toString();
   let browsedState; // of the form that the results belong to; undefined during a search
   const picked = () => boxes.filter((b) => b.checked).map((b) => Number(b.value));
@@ -148,13 +167,14 @@ function browser(ctx, vhost, queue, stream) {
     else fill(target, n > 0 ? `${num(n)} selected` : `none selected: applies to all ${filter ? "matching" : "ready"} messages`);
   };
   tools.append(h("label", { class: "inline" }, all, "Select all shown"), target, h("div", { class: "buttons" }, Object.entries(DEEDS).map(([name, deed]) =>
-    h("button", { type: "button", class: `small ${deed.kind ?? ""}`, onclick: () => treat(vhost, queue, name, picked(), filter, () => (browse(last).catch((e) => fill(said, e.message)), ctx.refresh())) }, `${deed.title}…`))));
+    h("button", { type: "button", class: `small ${deed.kind ?? ""}`, onclick: () => treat(vhost, queue, name, { picked: picked(), selection, filter }, () => (browse(last).catch((e) => fill(said, e.message)), ctx.refresh())) }, `${deed.title}…`))));
   const page = async (query, cursor) => {
     const where = `/queues${path(vhost, queue)}/messages`;
     const request = ++requests;
     const b = await get(where, { ...query, cursor });
     if (request !== requests) return; // a later request has replaced it
     gaps.append(...(b.stream?.gaps ?? []).map((g) => h("p", { class: g.reason === "damaged" ? "problem" : "note" }, g.description)));
+    selection = b.selection;
     looked += b.scanned;
     shown += b.messages.length;
     out.firstChild.append(...b.messages.map((m, index) => {
@@ -175,7 +195,7 @@ function browser(ctx, vhost, queue, stream) {
     boxes = [];
     filter = filterOf(v);
     last = v;
-    await page({ ...without(v), offset: startOf(v.offset?.trim()), use_regex: v.use_regex ? "true" : undefined, truncate: SHOWN });
+    await page({ ...without(v), header: [v.header, v.header2], header2: undefined, offset: startOf(v.offset?.trim()), use_regex: v.use_regex ? "true" : undefined, truncate: SHOWN });
   };
   const search = async (v) => {
     const state = formState();
@@ -194,10 +214,11 @@ function browser(ctx, vhost, queue, stream) {
     label: "Browse messages", more: {
       title: "More filters", fields: [
         { name: "count", label: "Messages per page", type: "number", value: 20, min: 1, max: 1000, required: true },
-        { name: "exchange", label: "Exchange" },
+        { name: "exchange", label: "Exchange", hint: "amq.default for the default exchange" },
+        { name: "header2", label: "Second header", hint: "Both conditions must match" },
         { name: "property", label: "Property", hint: "name, or name=value" },
-        { name: "older_than", label: "Min age (s)", type: "number", min: 0 },
-        { name: "newer_than", label: "Max age (s)", type: "number", min: 0 },
+        { name: "older_than", label: "Min age (s)", type: "number", min: 0, step: 0.001 },
+        { name: "newer_than", label: "Max age (s)", type: "number", min: 0, step: 0.001 },
         { name: "use_regex", label: "Regular expressions", type: "checkbox", hint: "for body, routing key and values" },
       ],
     },

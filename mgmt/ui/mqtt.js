@@ -1,8 +1,9 @@
 // MQTT sessions and retained messages.
-import { get, path, post } from "./api.js";
+import { get, path } from "./api.js";
 import { anchor, badge, bytes, card, date, duration, facts, fill, h, heading, num, table, withTabs } from "./dom.js";
-import { ask, form } from "./form.js";
+import { form } from "./form.js";
 import { listPage, pagedList } from "./list.js";
+import { previewDialog } from "./preview.js";
 
 /** @typedef {Record<string, any>} Session */
 
@@ -87,11 +88,15 @@ function retained(ctx) {
   const query = { topic_filter: ctx.query.get("filter") ?? "#" };
   const denied = h("p", { class: "problem", role: "alert" });
   /** @param {string} filter @param {string} [typed] */
-  const remove = (filter, typed) => ask("Delete retained messages", `New subscribers to ${filter} will get no retained message.`, "Delete", async () => {
-    const { deleted, refused } = await post(`${where}/delete`, { topic_filter: filter });
-    ctx.refresh();
-    return `${num(deleted)} deleted${refused ? `, ${num(refused)} kept for lack of permission` : ""}.`;
-  }, typed);
+  const remove = (filter, typed) => previewDialog({
+    title: "Delete retained messages", verb: "Delete", typed, text: `New subscribers to ${filter} will get no retained message.`,
+    request: () => ({ method: "POST", where: `${where}/delete`, body: { topic_filter: filter } }),
+    details: ({ retained: { refused } }) => (refused ? [`${num(refused)} will be kept for lack of permission.`] : []),
+    done: ({ deleted, refused }) => {
+      ctx.refresh();
+      return `${num(deleted)} deleted${refused ? `, ${num(refused)} kept for lack of permission` : ""}.`;
+    },
+  });
   const list = pagedList(ctx, {
     title: "Topics", what: "retained messages", by: "text in the topic", where: () => where, query, empty: "No retained messages.",
     columns: [
@@ -117,13 +122,21 @@ function retained(ctx) {
     if (e.error !== "not_authorised") throw e;
     fill(denied, `This user may not subscribe to ${query.topic_filter}. Try a narrower topic filter.`);
   });
+  // The broker deletes by topic filter, which would include the rows that the text filter hides.
+  const enabled = () => list.filter.value === "";
+  const narrowed = h("p", { class: "note", hidden: enabled() }, "Delete all matching uses only the topic filter. Clear the text filter below to enable it.");
+  const topicForm = form([{ name: "filter", label: "Topic filter", value: query.topic_filter, required: true, wide: true, hint: "Such as home/+/temperature or home/#" }], [
+    { text: "Show", run: apply }, { text: "Delete all matching", kind: "danger", enabled, run: (v) => remove(v.filter, v.filter) },
+  ], { label: "Topic filter" });
+  list.filter.addEventListener("input", () => {
+    narrowed.hidden = enabled();
+    topicForm.updateButtons();
+  });
   return {
     title: "Retained messages", vhosts: true, every: 10_000, refresh,
     content: [
       heading(h("div", {}, h("h1", {}, "Retained messages"), h("p", { class: "quiet" }, `Vhost ${vhost}`))),
-      card(null, form([{ name: "filter", label: "Topic filter", value: query.topic_filter, required: true, wide: true, hint: "Such as home/+/temperature or home/#" }], [
-        { text: "Show", run: apply }, { text: "Delete all matching", kind: "danger", run: (v) => remove(v.filter, v.filter) },
-      ], { label: "Topic filter" })),
+      card(null, topicForm, narrowed),
       denied, list.content,
     ],
   };

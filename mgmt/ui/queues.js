@@ -1,5 +1,5 @@
 // Queues: the list, and the page of one.
-import { del, get, path, post, put } from "./api.js";
+import { get, path, post, put } from "./api.js";
 import { Chart, drawLengths, drawRates, rangeSelect, window } from "./chart.js";
 import { anchor, badge, button, bytes, card, date, duration, facts, fill, h, heading, link, num, objectFacts, plural, rate, table, tile, toast } from "./dom.js";
 import { ask, formDialog, without } from "./form.js";
@@ -7,6 +7,7 @@ import { findingsFor } from "./health.js";
 import { groupsOfStream } from "./kafka.js";
 import { listPage } from "./list.js";
 import { binder, bindingList, messagesOf, publisher, tabs } from "./messages.js";
+import { previewDialog } from "./preview.js";
 
 const MARKS = {
   "x-message-ttl": ["TTL", "Message TTL"], "x-expires": ["Exp", "Queue expiry"],
@@ -148,7 +149,7 @@ function queue(ctx, vhost, name) {
   const lengths = new Chart("Messages");
   const flow = new Chart("Rates");
   const details = h("div", {}), policies = h("div", {}), consumers = card(), clients = h("div", { class: "grid", hidden: true });
-  let setStream, latest;
+  let setStream;
   const isStream = new Promise((resolve) => (setStream = resolve));
   const bindings = bindingList(ctx, `${where}/bindings`, "source", "The queue is bound only to the default exchange, with its name as the routing key.");
   const range = rangeSelect(ctx);
@@ -162,7 +163,6 @@ function queue(ctx, vhost, name) {
     purgeButton.hidden = stream;
     pauseButton.hidden = stream || q.state === "paused";
     resumeButton.hidden = q.state !== "paused";
-    latest = q;
     retryButton.hidden = !q.messages_retrying;
     clients.hidden = !stream;
     if (stream) fill(clients, q.consumers !== q.kafka_consumers && card("Consumers", consumerTable(q.consumer_details)), await streamClients(q, signal));
@@ -199,10 +199,14 @@ function queue(ctx, vhost, name) {
     if (!stream) fill(consumers, h("h2", {}, "Consumers"), consumerTable(q.consumer_details));
   };
 
-  const purge = () => ask("Purge queue", `All ready and delayed messages in ${name}, including waiting retries, will be deleted, whatever the search. It has ${num(latest.messages_ready)} ready and ${num(latest.messages_delayed)} delayed now. This cannot be undone.`, "Purge", async () => {
-    await del(`${where}/contents`);
-    ctx.refresh();
-    return "Purged.";
+  const purge = () => previewDialog({
+    title: "Purge queue", verb: "Purge",
+    text: `All messages in ${name} except unacknowledged ones will be deleted, whatever the search. This cannot be undone.`,
+    request: () => ({ method: "DELETE", where: `${where}/contents` }),
+    done: () => {
+      ctx.refresh();
+      return "Purged.";
+    },
   });
   const purgeButton = h("button", { type: "button", hidden: true, onclick: purge }, "Purge");
   const retry = () => ask("Retry now", `All messages in ${name} that wait for a retry become ready at once. Another failure counts toward the delivery limit.`, "Retry now", async () => {
@@ -220,11 +224,15 @@ function queue(ctx, vhost, name) {
   const resume = () => setState("resume", "Resumed.").then(toast, (e) => toast(e.message));
   const pauseButton = h("button", { type: "button", hidden: true, onclick: pause }, "Pause");
   const resumeButton = h("button", { type: "button", class: "primary", hidden: true, onclick: resume }, "Resume");
-  const remove = () => ask("Delete queue", `The queue ${name}, its messages and its bindings will be deleted.`, "Delete", async () => {
-    await del(where);
-    ctx.leave(link("queues"));
-    toast(`Queue ${name} deleted.`);
-  }, name.length < 60 ? name : undefined);
+  const remove = () => previewDialog({
+    title: "Delete queue", verb: "Delete", typed: name.length < 60 ? name : undefined,
+    text: `The queue ${name}, its messages and its bindings will be deleted.`,
+    request: () => ({ method: "DELETE", where }),
+    done: () => {
+      ctx.leave(link("queues"));
+      return `Queue ${name} deleted.`;
+    },
+  });
 
   return {
     title: name, every: 3000, refresh, missing: `There is no queue ${name} in the vhost ${vhost}.`, back: ["queues", "All queues"],

@@ -1,10 +1,11 @@
 // The lists of streams and super streams, and the page of a super stream.
-import { del, get, path, put } from "./api.js";
+import { get, path, put } from "./api.js";
 import { anchor, button, bytes, card, fill, h, heading, link, num, plural, table, withTabs } from "./dom.js";
-import { ask, formDialog, without } from "./form.js";
+import { formDialog, without } from "./form.js";
 import { kafkaGroups } from "./kafka.js";
 import { listPage } from "./list.js";
 import { exchangeLink } from "./messages.js";
+import { previewDialog } from "./preview.js";
 import { queueLink } from "./queues.js";
 import { topicSearch } from "./topicsearch.js";
 
@@ -69,11 +70,15 @@ function superStream(ctx, vhost, name) {
         ...FIGURES.map((c) => ({ ...c, class: c.phone ? "" : "optional" })),
       ], s.partitions, "No partitions.")));
   };
-  const remove = () => ask("Delete super stream", `The exchange ${name}, its partitions and their messages will be deleted.`, "Delete", async () => {
-    await del(where);
-    ctx.leave(back);
-    return `Super stream ${name} deleted.`;
-  }, name.length < 60 ? name : undefined);
+  const remove = () => previewDialog({
+    title: "Delete super stream", verb: "Delete", typed: name.length < 60 ? name : undefined,
+    text: `The exchange ${name}, its partitions and their messages will be deleted.`,
+    request: () => ({ method: "DELETE", where }),
+    done: () => {
+      ctx.leave(back);
+      return `Super stream ${name} deleted.`;
+    },
+  });
   return {
     title: name, every: 3000, refresh, missing: `There is no super stream ${name} in the vhost ${vhost}.`, back: ["streams/super", "All super streams"],
     content: [

@@ -62,7 +62,11 @@ test("retained messages are paged and deleted", async (t) => {
   await page.getByText("1–25 of 59").waitFor();
 
   await page.getByRole("textbox", { name: "Topic filter" }).fill("home/#");
+  await page.getByRole("searchbox").fill("room07");
+  assert.ok(await button(page, "Delete all matching").isDisabled(), "it would also delete the hidden rows");
+  await page.getByRole("searchbox").fill("");
   await button(page, "Delete all matching").click();
+  await page.getByText("59 messages will be lost.").waitFor();
   await page.getByLabel("Type home/# to confirm").fill("home/#");
   await button(page.getByRole("dialog"), "Delete").click();
   await toast(page, "59 deleted.");

@@ -81,6 +81,7 @@ test("a 64-bit argument survives a form, an export and an import", async (t) => 
   await api("DELETE", "/queues/%2F/huge");
   await page.getByLabel("File").setInputFiles({ name: "all.json", mimeType: "application/json", buffer });
   await button(page, "Import").click();
+  await button(page.getByRole("dialog"), "Import").click();
   await toast(page, "imported.");
   await checkPage(page, "definitions");
   await page.goto(`${base}/#/queues/%2F/huge`);
@@ -129,7 +130,7 @@ test("the policy form lists keys and explains errors", async (t) => {
     ['{"mesage-ttl":1}', 'Unknown policy key "mesage-ttl". Did you mean "message-ttl"?'],
   ]) {
     await page.getByLabel("Definition").fill(definition);
-    await button(page, "Save").click();
+    await button(page, "Preview").click();
     await see(page, error);
   }
   await checkPage(page, "policy-form");

@@ -225,11 +225,13 @@ test("a vhost with a limit, a policy in it, and definitions out and in again", a
   await page.getByLabel("Name", { exact: true }).fill("bounded");
   await page.getByLabel("Pattern").fill("^kept$");
   await page.getByLabel("Definition").fill('{"max-length": 5}');
+  await button(page, "Preview").click();
   await button(page, "Save").click();
   await toast(page, "Policy bounded saved.");
   assert.equal((await queue("kept", "shop")).policy, "bounded");
   await button(page, "Edit").click();
   await page.getByLabel("Priority").fill("7");
+  await button(page, "Preview").click();
   await button(page, "Save").click();
   await page.getByRole("cell", { name: "7", exact: true }).waitFor();
 
@@ -244,6 +246,7 @@ test("a vhost with a limit, a policy in it, and definitions out and in again", a
   await page.getByLabel("Import scope").selectOption("shop");
   await page.getByLabel("File").setInputFiles(file);
   await button(page, "Import").click();
+  await button(page.getByRole("dialog"), "Import").click();
   await toast(page, "imported.");
   assert.equal((await queue("kept", "shop")).policy, "bounded");
   const broken = join(folder, "broken.json");
@@ -427,6 +430,7 @@ test("messages are selected and moved, copied and deleted, those that fit a sear
   await dialog.getByRole("alert").filter({ hasText: "no queue 'nowhere'" }).waitFor();
   await dialog.getByLabel("Destination queue").fill("parking");
   await page.keyboard.press("Enter");
+  await button(dialog, "Move").click();
   await toast(page, "2 moved.");
   await page.locator(".message").nth(3).waitFor();
   assert.deepEqual(await bodies("parking"), ["b 1", "a 2"]);
@@ -439,6 +443,7 @@ test("messages are selected and moved, copied and deleted, those that fit a sear
   await api("POST", "/queues/%2F/from/messages/delete", { sequences: [1] });
   dialog = await treat("Copy");
   await dialog.getByLabel("Destination queue").fill("small-parking");
+  await button(dialog, "Preview").click();
   await dialog.getByRole("button", { name: "Copy" }).click();
   await dialog.getByRole("alert").filter({ hasText: /1 copied\. 2 failed and remain in the queue\..* 1 is no longer in the queue\./ }).waitFor();
   await dialog.getByRole("button", { name: "Cancel" }).click();
@@ -485,7 +490,7 @@ for (const [kind, title] of [["policies", "New policy"], ["operator-policies", "
     await page.getByLabel("Name", { exact: true }).fill("taken");
     await page.getByLabel("Pattern").fill("^second$");
     await page.getByLabel("Definition").fill('{"max-length": 2}');
-    await button(page, "Save").click();
+    await button(page, "Preview").click();
     await page.getByRole("alert").filter({ hasText: "Policy taken already exists." }).waitFor();
     assert.equal((await api("GET", where)).value.pattern, "^first$");
   });
@@ -497,7 +502,7 @@ test("a cursor goes on where a step ended, and Cancel stops between steps", asyn
   const asked = [];
   let held, hold = false;
   // As with messages by the ten thousand: the broker is asked for two at a time.
-  await page.route("**/messages/delete", async (route) => {
+  await page.route("**/api/queues/**/messages/delete", async (route) => {
     const body = route.request().postDataJSON();
     asked.push(body.cursor ?? null);
     const answer = await route.fetch({ postData: JSON.stringify({ ...body, limit: Math.min(2, body.limit) }) });
@@ -507,8 +512,9 @@ test("a cursor goes on where a step ended, and Cancel stops between steps", asyn
   await button(page, "Browse").click();
   await button(page, "Delete…").click();
   await page.getByLabel("Maximum").fill("3");
+  await button(page, "Preview").click();
   await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
-  await toast(page, "3 deleted. The maximum was reached");
+  await toast(page, "3 deleted. More messages may match.");
   assert.equal(asked.length, 2);
   assert.equal(asked[0], null);
   assert.notEqual(asked[1], null);

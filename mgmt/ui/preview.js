@@ -1,0 +1,110 @@
+// The dialog of every action that can lose messages. It shows the broker's preview, and limits the
+// confirmed action to the loss that it showed.
+import { call } from "./api.js";
+import { fill, h, plural } from "./dom.js";
+import { confirmation, dialog, form } from "./form.js";
+
+/** @typedef {Record<string, any>} Values */
+/** @typedef {Record<string, any>} Preview See mgmt/api/preview.go. */
+/** @typedef {{ method: string, where: string, body?: any }} Request */
+/** @typedef {(request: Request, shown: Preview, progress: HTMLElement) => Promise<any>} Perform */
+
+/**
+ * @typedef {object} Action
+ * @property {string} title
+ * @property {string} [text]
+ * @property {string} verb The label of the button that confirms.
+ * @property {string} [kind] The class of that button.
+ * @property {string} [typed] Text that the user must type first.
+ * @property {object[]} [fields] Changing one discards the preview.
+ * @property {(values: Values) => Request | Promise<Request>} request
+ * @property {(preview: Preview) => string[]} [details] Sentences to show before the effects.
+ * @property {Perform} [perform] For an action that does not accept max-lost.
+ * @property {(response: any, values: Values) => string | Promise<string>} done Returns the toast.
+ */
+
+/** @param {Request} request @param {AbortSignal} signal @returns {Promise<Preview>} */
+async function fetchPreview({ method, where, body }, signal) {
+  try {
+    return await call(method, `/preview${where}`, { body, signal });
+  } catch (e) {
+    const unsupported = [404, 405].includes(e.status) && !e.headers.has("FireMQ-Preview");
+    throw unsupported ? new Error("This broker does not support previews, so nothing was changed. Reload the page, or finish the upgrade.") : e;
+  }
+}
+
+/** @param {Preview} preview @param {string[]} details */
+function describe({ messages_lost: lost, effects, effects_omitted: omitted }, details = []) {
+  return [
+    h("strong", { class: lost > 0 && "problem" }, `${lost > 0 ? plural(lost, "message") : "No messages"} will be lost.`),
+    [...details, ...(effects ?? []).map((e) => e.description)].map((text) => h("p", {}, text)),
+    omitted > 0 && h("p", {}, `${plural(omitted, "more object is", "more objects are")} affected.`),
+  ];
+}
+
+/** @param {Action} action */
+export function previewDialog(action) {
+  const fields = action.fields ?? [];
+  const effects = h("div", { class: "effects", role: "status", "aria-label": "Preview", tabindex: "0" });
+  const unlimited = h("input", { type: "checkbox" });
+  const offer = h("label", { class: "inline", hidden: true }, unlimited, "Also accept the loss of messages that arrive after this preview");
+  /** @type {{ values: Values, preview: Preview } | undefined} */
+  let shown;
+  let loading = new AbortController();
+
+  const discard = () => {
+    loading.abort();
+    shown = undefined;
+    unlimited.checked = false;
+    fill(effects);
+    confirm.updateButtons();
+  };
+
+  /** @param {Values} values */
+  const load = async (values) => {
+    discard();
+    loading = new AbortController();
+    const { signal } = loading;
+    fill(effects, "Computing the preview…");
+    try {
+      const preview = await fetchPreview(await action.request(values), signal);
+      signal.throwIfAborted();
+      shown = { values, preview };
+      fill(effects, describe(preview, action.details?.(preview)));
+      effects.scrollIntoView({ block: "nearest" });
+      confirm.updateButtons();
+    } catch (e) {
+      if (signal.aborted) return;
+      discard();
+      throw e;
+    }
+  };
+
+  /** @type {Perform} */
+  const guarded = ({ method, where, body }, preview) => call(method, where, { body, query: unlimited.checked ? {} : { "max-lost": preview.messages_lost } });
+
+  const run = async () => {
+    const { values, preview } = shown;
+    options.inert = true;
+    try {
+      const response = await (action.perform ?? guarded)(await action.request(values), preview, effects);
+      return await action.done(response, values);
+    } catch (e) {
+      discard(); // a part may have been done, so a second attempt needs a new preview
+      if (e.status !== 409 || action.perform) throw e;
+      await load(values);
+      offer.hidden = false;
+      throw new Error("Nothing was changed, because more messages would be lost than were shown. Check the new preview and confirm again.", { cause: e });
+    } finally {
+      options.inert = false;
+    }
+  };
+
+  const options = form(fields, [{ text: fields.length > 0 ? "Preview" : "Refresh preview", kind: "", run: load }], { label: "Options" });
+  const enabled = () => shown !== undefined && shown.preview.transfer?.done !== 0;
+  const confirm = confirmation({ ...action, run, enabled }, () => el.close());
+  const el = dialog(action.title, () => [action.text && h("p", {}, action.text), options, h("div", { class: "outcome" }, effects, offer), confirm]);
+  el.addEventListener("close", () => loading.abort());
+  options.addEventListener("input", discard);
+  if (options.checkValidity()) options.requestSubmit();
+}
