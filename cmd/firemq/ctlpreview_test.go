@@ -210,7 +210,7 @@ func TestCtlFilters(t *testing.T) {
 	}
 	s.want(2, "delete-messages q --older-than=", "expected seconds")
 	s.want(1, "delete-messages q -H k= -H k= --regex", "is empty")
-	s.want(2, "delete-messages q --exchange=", "--exchange is empty")
+	s.want(0, "delete-messages q --exchange= --dry-run", "--exchange is empty", "3 messages would be deleted")
 	s.want(0, "delete-messages q --exchange amq.default", "3 messages deleted")
 }
 

@@ -100,7 +100,8 @@ func (v *transfer) body(args []string) (map[string]any, error) {
 	case len(filter) == 0 && len(v.sequences) == 0:
 		return nil, usagef("select messages with --all, --sequence or a filter such as --body: see %s --help", v.c.CommandPath())
 	case changed("exchange") && v.filter.exchange == "" && v.action != "copy":
-		return nil, usagef("--exchange is empty: use amq.default for the default exchange, or add --all")
+		// Released scripts name the default exchange this way, so it cannot be an error.
+		fmt.Fprintln(v.t.err, "warning: --exchange is empty, which selects the default exchange; write amq.default if that is intended")
 	}
 	body := map[string]any{"all": v.all, "limit": v.limit}
 	if len(args) > 1 {
