@@ -2,6 +2,7 @@ package broker
 
 import (
 	"math/rand/v2"
+	"strings"
 
 	"github.com/firemq/firemq/broker/internal/headers"
 	"github.com/firemq/firemq/broker/internal/store"
@@ -55,6 +56,9 @@ func (q *Queue) requeue(t *turn, c *Consumer, e *queue.Entry, verb Verb) {
 // retryTime returns queue.Cause.RetryAt for an entry that is about to be requeued.
 func (q *Queue) retryTime(t *turn, e *queue.Entry, failed bool) int64 {
 	retry := q.settings.Load().Retry
+	if retry.Enabled() && strings.HasPrefix(q.name, policy.SessionQueuePrefix) {
+		return 0
+	}
 	if t.retryAt > t.now && (q.isQuorum || retry.Enabled()) {
 		return t.retryAt
 	}

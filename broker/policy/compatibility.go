@@ -42,6 +42,10 @@ func (s Series) String() string { return seriesNames[s] }
 // Version is the RabbitMQ version that clients see.
 func (s Series) Version() string { return s.String() + ".0" }
 
+// SessionQueuePrefix starts the name of an MQTT session's queue, as in RabbitMQ. Such a queue never
+// delays a retry, because the standard requires the resend at the reconnect and in order.
+const SessionQueuePrefix = "mqtt-subscription-"
+
 // Compatibility has the broker's settings that change the meaning of arguments and policies. All
 // decisions that depend on the series are in this file.
 type Compatibility struct {

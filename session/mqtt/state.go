@@ -7,12 +7,13 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/broker/policy"
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
 )
 
 // The name of a session's queue is RabbitMQ's, so that its permissions and policies apply.
 const (
-	queuePrefix = "mqtt-subscription-"
+	queuePrefix = policy.SessionQueuePrefix
 	qos0Suffix  = "qos0"
 	qos1Suffix  = "qos1"
 	maxQueueID  = message.MaxName - len(queuePrefix) - len(qos1Suffix)

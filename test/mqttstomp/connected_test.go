@@ -152,3 +152,17 @@ func TestConsumerTimeoutSparesASubscriberThatMakesProgress(t *testing.T) {
 	}
 	d.idle()
 }
+
+func TestSessionKeepsItsOrderUnderARetryPolicy(t *testing.T) {
+	t.Parallel()
+	b := fireMQ(t)
+	b.api(t, "PUT", "/api/policies/%2F/retry", `{"pattern":".*","definition":{"delayed-retry-type":"all","delayed-retry-min":3600000}}`)
+	d := b.device(t, "d", expiry(3600)).subscribe("a", 1)
+	publisher := b.device(t, "").publish("a", "1", "2")
+	d.expect("a=1 q1", "a=2 q1").leave()
+	publisher.publish("a", "3")
+	b.resume(t, "d").expect("a=1 q1 dup", "a=2 q1 dup", "a=3 q1").leave()
+
+	b.api(t, "POST", "/api/queues/%2F/mqtt-subscription-dqos1/get", `{"count":1,"ackmode":"reject_requeue_true","encoding":"auto"}`)
+	b.resume(t, "d").expect("a=1 q1 dup", "a=2 q1 dup", "a=3 q1 dup")
+}
