@@ -381,7 +381,7 @@ func (ch *Channel) SettleUpTo(tag uint64, verb Verb, requeue bool) *Error {
 	}
 	ch.peer.Lock()
 	last := ch.unacked.Find(tag)
-	sole := true // no other consumer has an earlier delivery
+	sole := ch.timedOut == nil // no other consumer has an earlier delivery, even a timed-out one
 	for i := range last {
 		if s := ch.unacked.At(i); s.Queue != nil && s.Consumer != ch.unacked.At(last).Consumer {
 			sole = false

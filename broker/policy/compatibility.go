@@ -42,6 +42,9 @@ func (s Series) String() string { return seriesNames[s] }
 // Version is the RabbitMQ version that clients see.
 func (s Series) Version() string { return s.String() + ".0" }
 
+// WantsCancelOk reports whether AMQP 0-9-1 clients are asked to respond to the broker's basic.cancel.
+func (s Series) WantsCancelOk() bool { return s >= RabbitMQ43 }
+
 // SessionQueuePrefix starts the name of an MQTT session's queue, as in RabbitMQ. Such a queue never
 // delays a retry, because the standard requires the resend at the reconnect and in order.
 const SessionQueuePrefix = "mqtt-subscription-"

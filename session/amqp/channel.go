@@ -213,6 +213,8 @@ func handlerOf(id amqp.MethodID) func(*channel, []byte) {
 		return (*channel).qos
 	case amqp.IDBasicConsume:
 		return (*channel).consume
+	case amqp.IDBasicCancelOk:
+		return (*channel).cancelOk
 	case amqp.IDBasicCancel:
 		return (*channel).cancel
 	case amqp.IDBasicGet:

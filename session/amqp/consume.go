@@ -66,6 +66,14 @@ func (ch *channel) cancel(args []byte) {
 	}
 }
 
+// cancelOk is the response to the broker's basic.cancel. It ends a consumer that a timeout has suspended.
+func (ch *channel) cancelOk(args []byte) {
+	var m amqp.BasicCancelOk
+	if ch.s.decode(&m, args) {
+		ch.bc.Cancel(string(m.ConsumerTag))
+	}
+}
+
 // get is basic.get.
 func (ch *channel) get(args []byte) {
 	var m amqp.BasicGet

@@ -54,6 +54,9 @@ var capabilities = []string{
 
 func (s *Session) serverProperties() table.Table {
 	var can table.Table
+	if s.b.Compatibility().WantsCancelOk() {
+		can = append(can, table.Field{Name: "accept_consumer_cancel_ok", Value: table.BoolValue(true)})
+	}
 	for _, name := range capabilities {
 		can = append(can, table.Field{Name: name, Value: table.BoolValue(true)})
 	}

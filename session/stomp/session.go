@@ -37,6 +37,7 @@ type client struct {
 // New returns the session of a connection whose sending side is o. opt must not change afterwards.
 func New(o session.Outbox, b *broker.Broker, opt *session.Options, release string) session.Session {
 	s := &client{release: release, replyQueues: map[string]string{}, transactions: map[string]*transaction{}}
+	s.ReportsCancel = true
 	s.Start(o, b, opt, s, "STOMP", subprotocols)
 	s.PreferText()
 	return &s.Endpoint

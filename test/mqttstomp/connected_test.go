@@ -166,3 +166,18 @@ func TestSessionKeepsItsOrderUnderARetryPolicy(t *testing.T) {
 	b.api(t, "POST", "/api/queues/%2F/mqtt-subscription-dqos1/get", `{"count":1,"ackmode":"reject_requeue_true","encoding":"auto"}`)
 	b.resume(t, "d").expect("a=1 q1 dup", "a=2 q1 dup", "a=3 q1 dup")
 }
+
+func TestTimeoutCancelsOnlyItsSTOMPSubscription(t *testing.T) {
+	t.Parallel()
+	b := fireMQ(t, "--rabbitmq-compatibility", "4.3")
+	b.api(t, "PUT", "/api/queues/%2F/slow", `{"durable":true,"arguments":{"x-queue-type":"quorum","x-consumer-timeout":1}}`)
+	s := b.session(t, "").fill("/amq/queue/slow", "late")
+	s.call("SUBSCRIBE|id:other|ack:client|destination:/queue/other", "")
+	late := s.send("SUBSCRIBE|id:slow|ack:client|destination:/amq/queue/slow", "").expect("late").header("ack")
+	s.expect("ERROR|message:Server cancelled subscription|subscription:slow")
+
+	b.session(t, "").fill("/queue/other", "1", "2")
+	s.expect("1", "2")
+	s.call("ACK|id:"+s.header("ack"), "").call("ACK|id:"+late, "")
+	s.send("SUBSCRIBE|id:slow|destination:/amq/queue/slow", "").expect("late|redelivered:true")
+}

@@ -143,6 +143,15 @@ await a "channel.close"
 
 // In RabbitMQ 4.3, only quorum queues have a timeout.
 var ackTimeoutCases43 = `
+== consumer timeout: cancel-ok frees the tag
+1 queue.declare queue="q" durable arguments={x-queue-type=S"quorum"}
+1 publish routing-key="q" "1"
++2 basic.consume queue="q" consumer-tag="t"
+await a "basic.cancel"
+2 basic.cancel-ok consumer-tag="t"
+2 basic.ack delivery-tag=1
+2 basic.consume queue="q" consumer-tag="t" no-ack
+
 == consumer timeout: a late acknowledgement resumes the consumer
 1 queue.declare queue="q" durable arguments={x-queue-type=S"quorum"}
 1 publish routing-key="q" "1"

@@ -228,6 +228,7 @@ func (p *player) normal(line string) string {
 		}
 		line = strings.ReplaceAll(line, name, kind+".#"+strconv.Itoa(i+1))
 	}
+	line = strings.Replace(line, "accept_consumer_cancel_ok=t1 ", "", 1) // RabbitMQ 4.3.6 does not advertise it yet
 	line = deathTime.ReplaceAllString(line, "time=T?")
 	if strings.Contains(line, " routing_keys=A[") { // a copy of the firehose
 		line = tracedBy.ReplaceAllString(line, `$1=S"?"`)

@@ -59,6 +59,9 @@ type Endpoint struct {
 	Conn    *broker.Conn    // nil before Open
 	Channel *broker.Channel // likewise
 
+	// ReportsCancel says that the connection survives Protocol.Cancelled. It is set before Start.
+	ReportsCancel bool
+
 	proto   Protocol
 	closing bool       // input is discarded while the last replies wait for the disk
 	left    bool       // the channel is closed
@@ -234,6 +237,17 @@ func (h *hooks) Blocked(broker.Reason)              {} // neither protocol can a
 
 func (h *hooks) AckTimeout(ch *broker.Channel) {
 	late, e := ch.Late()
+	for ; e != nil && !h.closing && h.ReportsCancel && late.Suspends(); late, e = ch.Late() {
+		if _, first := ch.Suspend(late); first {
+			ch.Cancel(late.Consumer.Tag)
+			h.Lock()
+			ch.Sink().Cancelled(late.Consumer, e)
+			if h.Unlock() {
+				h.Flush()
+			}
+		}
+		h.EndTurn()
+	}
 	if e != nil && !h.closing {
 		ch.BeforeClose(late)
 		h.EndTurn()
