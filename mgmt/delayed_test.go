@@ -118,7 +118,16 @@ func TestImportFromRabbitMQ43AdvisesTheFlag(t *testing.T) {
 	start(t).responds("POST /check-definitions", document, 200, "--rabbitmq-compatibility 4.3")
 	c := startWith(t, server.Options{AMQP: "127.0.0.1:0", HTTP: "127.0.0.1:0", Ephemeral: true, Compatibility: policy.RabbitMQ43})
 	c.responds("POST /check-definitions", document, 200, `"notes":[]`)
-	c.responds("GET /overview", nil, 200, `"rabbitmq_version":"4.3.0"`)
+	c.responds("GET /overview", nil, 200, `"rabbitmq_version":"4.3.6"`)
+}
+
+func TestFeatureFlagsFollowTheSeries(t *testing.T) {
+	c := start(t)
+	c.responds("GET /feature-flags", nil, 200, `"rabbitmq_4.2.0"`)
+	c.want(400, "PUT", "/feature-flags/rabbitmq_4.3.0/enable", object{})
+	c = startWith(t, server.Options{AMQP: "127.0.0.1:0", HTTP: "127.0.0.1:0", Ephemeral: true, Compatibility: policy.RabbitMQ43})
+	c.responds("GET /feature-flags", nil, 200, `"rabbitmq_4.3.0"`)
+	c.want(204, "PUT", "/feature-flags/rabbitmq_4.0.0/enable", object{})
 }
 
 func TestQueuesOfAUserAndDefinitionsETag(t *testing.T) {

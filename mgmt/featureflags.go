@@ -1,5 +1,7 @@
 package mgmt
 
+import "maps"
+
 // featureFlags are the names and descriptions of RabbitMQ's flags whose behaviour FireMQ has.
 // Frameworks rely on this list, so an unsupported feature must stay out of it.
 var featureFlags = map[string]string{
@@ -15,11 +17,20 @@ var featureFlags = map[string]string{
 	"virtual_host_metadata":         "Descriptions and tags of virtual hosts",
 }
 
+func enabledFlags(r *request) map[string]string {
+	flags := maps.Clone(featureFlags)
+	for _, name := range r.s.opt.Broker.Compatibility().FeatureFlags() {
+		flags[name] = "Features of this RabbitMQ release series"
+	}
+	return flags
+}
+
 func listFlags(r *request) error {
+	flags := enabledFlags(r)
 	var items []map[string]any
-	for _, name := range sortedKeys(featureFlags) {
+	for _, name := range sortedKeys(flags) {
 		items = append(items, map[string]any{
-			"name": name, "desc": featureFlags[name], "doc_url": "", "state": "enabled", "stability": "required",
+			"name": name, "desc": flags[name], "doc_url": "", "state": "enabled", "stability": "required",
 			"require_level": "hard", "experiment_level": "supported", "callbacks": []any{}, "provided_by": "rabbit",
 		})
 	}
@@ -27,7 +38,7 @@ func listFlags(r *request) error {
 }
 
 func enableFlag(r *request) error {
-	if featureFlags[r.vars["flag"]] == "" {
+	if enabledFlags(r)[r.vars["flag"]] == "" {
 		return badRequest("unsupported")
 	}
 	return r.done(false)

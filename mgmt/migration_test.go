@@ -168,7 +168,7 @@ func (c *client) channelAs(product string) (*amqp.Connection, *amqp.Channel) {
 func TestMigrationSettings(t *testing.T) {
 	c := startConfigured(t, server.Options{NoExtensions: true, Product: "RabbitMQ"})
 	conn, ch := c.channelAs("test")
-	if p := conn.Properties; p["product"] != "RabbitMQ" || p["version"] != "4.2.0" {
+	if p := conn.Properties; p["product"] != "RabbitMQ" || p["version"] != "4.2.5" {
 		t.Errorf("server properties: %v", p)
 	}
 	if flags := names(get[[]object](c, "/feature-flags")); !strings.Contains(flags, "quorum_queue") || !strings.Contains(flags, "stream_queue") {

@@ -39,8 +39,17 @@ func SeriesOf(version string) Series {
 
 func (s Series) String() string { return seriesNames[s] }
 
-// Version is the RabbitMQ version that clients see.
-func (s Series) Version() string { return s.String() + ".0" }
+// Version is the RabbitMQ version that clients see: the release that test/oracle compares with.
+func (s Series) Version() string { return [...]string{RabbitMQ42: "4.2.5", RabbitMQ43: "4.3.6"}[s] }
+
+// FeatureFlags returns RabbitMQ's flags for this series and the earlier ones.
+func (s Series) FeatureFlags() []string {
+	flags := []string{"rabbitmq_4.0.0", "rabbitmq_4.1.0"}
+	for _, name := range seriesNames[:s+1] {
+		flags = append(flags, "rabbitmq_"+name+".0")
+	}
+	return flags
+}
 
 // WantsCancelOk reports whether AMQP 0-9-1 clients are asked to respond to the broker's basic.cancel.
 func (s Series) WantsCancelOk() bool { return s >= RabbitMQ43 }

@@ -9,7 +9,7 @@ import (
 )
 
 func TestRefusedVHost(t *testing.T) {
-	reason := []string{"open version " + broker.RabbitMQVersion, "close amqp:not-allowed nope"}
+	reason := []string{"open version 4.2.5", "close amqp:not-allowed nope"}
 	for _, c := range []struct {
 		broker, client string // their products
 		want           []string
