@@ -245,7 +245,7 @@ var testArrows = map[string][]string{
 	"broker/definitions":                {"broker/message", "journal"},
 	"frames/amqp":                       {"frames/amqp/text"},
 	"loop":                              {"session"}, // that a connection is the outbox that sessions need
-	"session/amqp":                      {"session/internal/sessiontest", "frames/amqp/text", "internal/vfs", "journal"},
+	"session/amqp":                      {"session/internal/sessiontest", "broker/policy", "frames/amqp/text", "internal/vfs", "journal"},
 	"session/fmq1":                      {"session/internal/sessiontest", "broker/auth", "internal/vfs", "journal"},
 	"sdk/go":                            {""}, // a whole broker
 	"server":                            {"internal/rawamqp", "internal/transport", "pool", "sdk/go"},

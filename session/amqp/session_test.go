@@ -14,6 +14,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/amqp/text"
 	"github.com/firemq/firemq/frames/table"
@@ -496,4 +497,14 @@ func TestChannelsComeAndGo(t *testing.T) {
 	if n := b.Totals(); n.Channels != 0 || n.Consumers != 0 {
 		t.Errorf("left: %+v", n)
 	}
+}
+
+func TestCancelOkFreesTheConsumerTag(t *testing.T) {
+	c := openChannel(t, openBroker(t, broker.Options{Compatibility: policy.RabbitMQ43}), Options{})
+	if !capable(c.s.serverProperties(), "accept_consumer_cancel_ok") {
+		t.Error("the broker does not ask for basic.cancel-ok")
+	}
+	const consume, consumeOk = `1 basic.consume queue="q" consumer-tag="t"`, `1 basic.consume-ok consumer-tag="t"`
+	c.send(`1 queue.declare queue="q"`, consume, `1 basic.cancel-ok consumer-tag="t"`, consume)
+	c.expect(`1 queue.declare-ok queue="q"`, consumeOk, consumeOk)
 }
