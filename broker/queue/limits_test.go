@@ -114,3 +114,16 @@ func TestLimitAppliesWhenTheOfferEnds(t *testing.T) {
 		}
 	}
 }
+
+func TestQuorumQueueDropsItsExcessBeforeTheNextHeadExpires(t *testing.T) {
+	r := newRig(t, func(c *Config) { c.MaxLength, c.Quorum, c.OfferFirst = 1, true, true })
+	c := r.consumer(nil)
+	r.publish(sent{}, sent{expiration: 50, times: 2})
+	r.dispatch()
+	r.want("1 2 3", 0, 3)
+	r.now += 50
+	r.q.RemoveConsumer(c)
+	r.requeue(r.held...)
+	r.dispatch()
+	r.want("!1maxlen !2maxlen !3expired", 0, 0)
+}

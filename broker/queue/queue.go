@@ -745,10 +745,13 @@ func (q *Queue) dispatch(now int64, committed uint64, limit int, out *Effects) (
 			if q.transit && q.ready.levels != nil && q.ready.n <= left && q.over() {
 				left -= q.replay(now, out)
 			}
+			batch := 1
+			if q.cfg.Quorum && !q.transit {
+				batch = left // as in RabbitMQ, the whole excess goes before the next head expires
+			}
 			q.transit, q.grace = false, 0
 			for left -= q.expire(now, left, out); left > 0 && q.over(); left -= q.expire(now, left, out) {
-				q.die(MaxLen, out)
-				left--
+				left -= q.trim(min(batch, left), out)
 			}
 			more = left == 0 && (q.due(now) || q.over())
 			break
