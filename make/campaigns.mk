@@ -32,7 +32,7 @@ race-all: deps test-more-race
 ## Campaign: All load variants and full disks for SOAK, random oracle scripts, 600 kills, then the simulation until it fails
 soak: rabbitmq build
 	FIREMQ_BIN=$(CURDIR)/firemq go test -C test ./pressure -count=1 -timeout=0 -v -soak=$(SOAK)
-	FIREMQ_SEEDS=$(SEEDS) go test -C test ./oracle -count=1 -timeout=0 -v -run='^TestRandom$$'
+	FIREMQ_SEEDS=$(SEEDS) go test -C test ./oracle -count=1 -timeout=0 -v -run='^TestRandom'
 	FIREMQ_BIN=$(CURDIR)/firemq go test -C test ./crash -count=1 -timeout=0 -v -run='^TestFullDisk' -soak=$(SOAK)
 	go test -C test ./crash -count=1 -timeout=0 -v -run='^TestKill(InAnAlarm)?$$' -kills=500
 	FIREMQ_SEEDS=0 go test ./broker -run='^TestSimulation$$' -timeout=0

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -15,13 +16,16 @@ import (
 // TestRandom plays scripts that are made up from a seed. Where the brokers differ, it prints the
 // shortest script it finds that still makes them; FIREMQ_SEED plays one seed again, and the printed script
 // can be put among the written cases as it is.
-func TestRandom(t *testing.T) {
+func TestRandom(t *testing.T) { playRandom(t, generate, 60) }
+
+func playRandom(t *testing.T, generate func(seed uint64) *script, count uint64) {
 	b := both(t)
-	first, seeds := seeded.Range(t, 60, 60)
+	first, seeds := seeded.Range(t, count, count)
 	work := make(chan uint64)
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	var unstable, late []uint64 // guarded by mu
+	var played, playedSteps atomic.Int64
 	for w := range workers {
 		wg.Go(func() {
 			for seed := range work {
@@ -31,6 +35,8 @@ func TestRandom(t *testing.T) {
 					t.Errorf("seed %d: %v\n%s", seed, err, sc)
 					continue
 				}
+				played.Add(1)
+				playedSteps.Add(int64(len(sc.steps)))
 				if *verboseFlag {
 					t.Logf("seed %d\n%s", seed, strings.Join(r.rabbit, "\n"))
 				}
@@ -66,6 +72,7 @@ func TestRandom(t *testing.T) {
 	}
 	close(work)
 	wg.Wait()
+	t.Logf("%d scripts with %d steps against RabbitMQ %s", played.Load(), playedSteps.Load(), series)
 	// RabbitMQ has races of its own; a generator that runs into them all the time compares nothing.
 	if len(unstable) > 0 {
 		t.Logf("RabbitMQ itself answers these differently from run to run: %v", unstable)
@@ -122,6 +129,9 @@ const shrinkLimit = time.Minute
 
 // shrink deletes steps as long as the brokers still differ.
 func shrink(b *brokers, sc *script, r *result, w int) (*script, *result) {
+	if strings.Contains(sc.String(), "delayed-retry") {
+		return sc, r // without its prefetch or a wait, the script could hang RabbitMQ's queue
+	}
 	deadline := time.Now().Add(shrinkLimit)
 	for size := max(len(sc.steps)/2, 1); size > 0; size /= 2 {
 		for at := len(sc.steps) - size; at >= 0; at -= size {
@@ -223,6 +233,10 @@ func generate(seed uint64) *script {
 		}
 		g.add(`%s basic.get queue="q%d"`, g.looker(i), i)
 	}
+	return g.script(seed)
+}
+
+func (g *generator) script(seed uint64) *script {
 	all, err := parseScripts(fmt.Sprintf("== random: seed %d\n%s\n", seed, strings.Join(g.lines, "\n")))
 	if err != nil {
 		panic("BUG: the generator made no script: " + err.Error())

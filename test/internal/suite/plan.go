@@ -70,6 +70,7 @@ var rules = []rule{
 	{"make qualify-mutations", "test/qualify", "CampaignDetectsMutations"},
 	{"make test-swift", "test/conformance", "InteropSwift*"},
 
+	{"peers", "test/oracle", "RandomCombinations"},
 	{"oracle", "test/oracle", "*"},
 	{"oracle", "server/internal/rabbitconf", "Interop*"},
 
@@ -128,7 +129,9 @@ func of(job string) func(test) bool {
 }
 
 // dependsOnSeries selects the tests that are repeated with the next series of RabbitMQ.
-func dependsOnSeries(t test) bool { return t.job == "oracle" || t.name == "TestInteropMigrateStates" }
+func dependsOnSeries(t test) bool {
+	return t.job == "oracle" || t.name == "TestInteropMigrateStates" || t.name == "TestRandomCombinations"
+}
 
 // isSeeded selects the tests that can have smaller inputs in the first tier, and a fixed seed.
 func isSeeded(t test) bool { return t.job == "test" && t.seeded }
