@@ -20,6 +20,7 @@ const maxCopies = 5
 func (m *migration) transfer(ctx context.Context) error {
 	ctx, stop := console.Interruptible(ctx)
 	defer stop()
+	m.source.timeout = min(max(m.o.Timeout, minRequestTimeout), requestTimeout)
 	for pass := 1; ; pass++ {
 		before := m.copied
 		left, err := m.drain(ctx)

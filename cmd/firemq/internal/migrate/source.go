@@ -20,7 +20,11 @@ import (
 	"github.com/firemq/firemq/mgmt/api"
 )
 
-const requestTimeout = 2 * time.Minute
+// While messages move, --timeout applies to each request, within these bounds.
+const (
+	requestTimeout    = 2 * time.Minute
+	minRequestTimeout = 10 * time.Second
+)
 
 var errNotFound = errors.New("404 Not Found")
 
@@ -35,7 +39,8 @@ type migrationSource struct {
 	linkVHost  string
 	linkName   string // unique to the link
 
-	lag time.Duration // for how long a message can be missing from surveys
+	lag     time.Duration // for how long a message can be missing from surveys
+	timeout time.Duration // of a request; 0 for requestTimeout
 }
 
 type brokerOverview struct {
@@ -99,7 +104,7 @@ func (s *migrationSource) apiURL() string {
 }
 
 func (s *migrationSource) get(ctx context.Context, path string, into any) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(s.timeout, requestTimeout))
 	defer cancel()
 	password, _ := s.base.User.Password()
 	client := apiclient.Client{URL: s.apiURL(), User: s.base.User.Username(), Password: password, HTTP: s.http}
