@@ -201,6 +201,7 @@ var reasons = [...]string{
 // deadRoute is where a dead letter goes, and with which properties.
 type deadRoute struct {
 	queues     []*Queue
+	exchange   string
 	key, blind []byte
 	properties *table.Properties
 	deaths     int
@@ -231,7 +232,18 @@ func routeDeadLetter(d *deadItem, s *policy.Settings, now int64) (deadRoute, err
 	if d.Reason != queue.Rejected {
 		queues = slices.DeleteFunc(queues, func(to *Queue) bool { return headers.Cycle(deaths, to.name) })
 	}
-	return deadRoute{queues, keys[0], blind, &p, len(deaths)}, nil
+	return deadRoute{queues, *s.DeadLetterExchange, keys[0], blind, &p, len(deaths)}, nil
+}
+
+// deadLetterOf returns the copy of m that the targets receive.
+func (r *deadRoute) deadLetterOf(b *Broker, m *message.Message) *message.Message {
+	props := b.reencode(m, r.properties)
+	a := m.Attributes
+	a.HasHeaders, a.Delay = true, 0
+	headers.SetOwnDeaths(&a, r.deaths)
+	out := message.NewBlind(a, []byte(r.exchange), r.key, r.blind, props, len(m.Body()))
+	copy(out.Body(), m.Body())
+	return out
 }
 
 // deadLetter publishes one message to its queue's dead-letter exchange. An error means that the
@@ -254,12 +266,7 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 		t.reportDrop(d)
 		return nil
 	}
-	props := b.reencode(m, route.properties)
-	a := m.Attributes
-	a.HasHeaders, a.Delay = true, 0
-	headers.SetOwnDeaths(&a, route.deaths)
-	out := message.NewBlind(a, []byte(exchange), route.key, route.blind, props, len(m.Body()))
-	copy(out.Body(), m.Body())
+	out := route.deadLetterOf(b, m)
 	pub := publish{msg: out, queues: kept, dead: true}
 	if !t.reservePublish(&pub) {
 		if d.Entry.Seq == 0 { // a refused publish has no queue to wait in

@@ -22,6 +22,11 @@ type forecast struct {
 	settings map[*Queue]*effective // of the queues whose policies change
 	queues   map[*Queue]*queueForecast
 	order    []*queueForecast
+	// rerouted means that the action also changes routes, so today's say nothing about dead letters.
+	rerouted bool
+
+	lineages   []lineage
+	lineageIDs map[lineage]uint16
 }
 
 // queueForecast is the future of one queue.
@@ -31,6 +36,7 @@ type queueForecast struct {
 	q        *Queue
 	settings *effective
 	trial    *queue.Trial // nil until a message may have to leave
+	room     *streamRoom  // of a stream that receives messages
 	// busy means that the forecast does not follow dead letters into it. It is either part of a cycle,
 	// which would recurse once for each message, or a bounded queue that a transfer is emptying.
 	busy bool
@@ -44,6 +50,7 @@ func newForecast(b *Broker) *forecast {
 	return &forecast{
 		b: b, now: b.opt.Now(), deadline: time.Now().Add(forecastTime),
 		settings: map[*Queue]*effective{}, queues: map[*Queue]*queueForecast{},
+		lineages: make([]lineage, 1), lineageIDs: map[lineage]uint16{},
 	}
 }
 
@@ -62,7 +69,11 @@ func (f *forecast) of(q *Queue) *queueForecast {
 
 // report adds all effects to a review.
 func (f *forecast) report(r *Review) {
+	r.Predicted = true
 	for _, p := range f.order {
+		if p.room != nil && p.room.bytes < 0 {
+			p.Note("The loss is an estimate, because a stream removes whole segments.")
+		}
 		if p.added > 0 {
 			p.Note("It receives %s.", inventory.Messages(p.added))
 			p.noteLifetime()
@@ -128,11 +139,28 @@ func (p *queueForecast) add(size int) {
 }
 
 // force is add for a message that may push others out.
-func (p *queueForecast) force(a *message.Attributes, size int) {
+func (p *queueForecast) force(m *message.Message, from queue.Source) {
+	if !p.q.IsStream() {
+		p.enqueue(&m.Attributes, len(m.Body()), from)
+		return
+	}
+	p.add(len(m.Body()))
+	if p.room == nil {
+		settings, _ := p.q.stream.Preview(p.settings.User, p.settings.Operator)
+		p.room = newStreamRoom(p.q, settings)
+	}
+	fits := p.room.take(m)
+	if !fits {
+		p.Lost[inventory.Stored]++
+	}
+}
+
+// enqueue is force for a queue that is not a stream.
+func (p *queueForecast) enqueue(a *message.Attributes, size int, from queue.Source) {
 	p.add(size)
 	if isBounded(p.q, p.settings) {
 		p.startTrial()
-		p.trial.Publish(a, size, p.remove)
+		p.trial.Publish(a, size, from, p.remove)
 	}
 }
 
@@ -164,32 +192,37 @@ func (p *queueForecast) remove(batch []queue.Dead) {
 	p.busy = false
 }
 
-// deadLetter routes a message as its queue would. It follows only a message's first death, because it
-// keeps no copies with new headers.
+func (p *queueForecast) route(m *message.Message, reason queue.Reason) (deadRoute, error) {
+	d := deadItem{p.q, queue.Dead{Entry: queue.Entry{Msg: m}, Reason: reason}}
+	return routeDeadLetter(&d, &p.settings.Settings, p.f.now)
+}
+
+// deadLetter adds a message to the queues that its dead letter would reach.
 func (p *queueForecast) deadLetter(d *queue.Dead) (forwarded, certain bool) {
-	place, existed := p.trial.Original(&d.Entry)
-	if !existed || time.Now().After(p.f.deadline) {
+	f := p.f
+	if f.rerouted || time.Now().After(f.deadline) {
 		return false, false
 	}
-	m := p.q.browser().MessageAt(place)
+	source := p.trial.SourceOf(&d.Entry, f.intern(lineage{root: p.q}))
+	m := f.load(source)
 	if m == nil {
 		return false, false
 	}
 	defer m.Release()
-	d.Entry.Msg = m
-	route, err := routeDeadLetter(&deadItem{p.q, *d}, &p.settings.Settings, p.f.now)
+	source.Lineage = f.intern(lineage{parent: source.Lineage, via: p, reason: d.Reason})
+	route, err := p.route(m, d.Reason)
 	if err != nil {
 		return false, false
 	}
 	certain = true
 	for _, q := range route.queues {
-		target := p.f.of(q)
+		target := f.of(q)
 		overflow := target.settings.Config.Overflow
 		switch {
 		case target.busy:
 			certain = false
 		case overflow == queue.DropHead || target.hasRoom(len(m.Body())):
-			target.force(&m.Attributes, len(m.Body()))
+			target.force(m, source)
 			forwarded = true
 		case overflow == queue.RejectPublishDLX && target.settings.DeadLetterExchange != nil:
 			certain = false

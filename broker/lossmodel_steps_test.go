@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
 )
 
@@ -221,7 +222,14 @@ func (m *lossModel) changePolicy(s *modelStep) {
 		m.log("policy %s for %s: %v", name, pattern, definition)
 		m.ok(u.Put(policyOf(m.test, name, pattern, "queues", priority, operator, definition)))
 	}
+	rejected := m.find("dead").settings.Load().Config.Overflow != queue.DropHead
 	m.previewed(s, u.Run)
+	if rejected { // the preview includes the next attempt of retained dead letters, which is a later step
+		retained := m.bodies(func(msg modelMessage) bool { return msg.stage == StageRetained })
+		if len(retained) > 0 {
+			s.preview[0] = 0
+		}
+	}
 }
 
 // transferSome makes the next request of an action on messages. Other steps come between the requests.

@@ -8,6 +8,7 @@ import (
 	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/internal/dataformat"
+	"github.com/firemq/firemq/route"
 )
 
 // PolicyUpdate is a set of policy changes that take effect together. Applied one by one, a length
@@ -16,6 +17,9 @@ type PolicyUpdate struct {
 	b       *Broker
 	changes map[string][]*change // by vhost
 	puts    []PolicyDef
+
+	// Bindings are those that the caller adds between Commit and Apply.
+	Bindings []route.Binding
 }
 
 // policiesPerRecord keeps a batch of large policies within one journal record.

@@ -16,6 +16,8 @@ type Review struct {
 	inventory.Report
 	// At most one is true. An action that fails its own checks sets neither.
 	Approved, Stopped bool
+	// Predicted means that the loss happens after the action, and can differ from the report.
+	Predicted bool
 }
 
 // Attach subjects the next purge, deletion or transfer of a connection to the review.
@@ -90,65 +92,5 @@ func (r *Review) addExchange(c *Conn, name string, partitions ...string) {
 			r.Add(QueueContents(q).Deletion())
 		}
 	}
-	r.addStranded(c, name, partitions...)
-}
-
-// addStranded adds the other exchanges whose held messages lose a destination, when an exchange and
-// some queues are deleted.
-func (r *Review) addStranded(c *Conn, exchange string, queues ...string) {
-	if r == nil {
-		return
-	}
-	for _, q := range holders(c.b, c.vhost.name) {
-		held := QueueContents(q)
-		n := held.Messages.Total()
-		if n == 0 || held.Name == exchange {
-			continue
-		}
-		cut, remaining := reachable(c.b, held.Object, exchange, queues)
-		e := Effect{Object: held.Object}
-		switch {
-		case !cut:
-			continue
-		case remaining:
-			e.AtRisk = n
-			e.Note("It holds %s, and drops each one that matches no remaining binding when it is due.", inventory.Messages(n))
-		default:
-			e.Lost = held.Messages
-			e.Note("They are dropped when they are due, unless another queue is bound to it.")
-		}
-		r.Add(e)
-	}
-}
-
-// reachable follows all routes from an exchange. It reports whether one ends at a deleted object, and
-// whether one ends at a queue that remains.
-func reachable(b *Broker, from Object, deletedExchange string, deletedQueues []string) (cut, remaining bool) {
-	seen := map[string]bool{"": true} // no alternate exchange
-	for pending := []string{from.Name}; len(pending) > 0; pending = pending[1:] {
-		name := pending[0]
-		if seen[name] {
-			continue
-		}
-		seen[name] = true
-		if name == deletedExchange {
-			cut = true
-			continue
-		}
-		// An auto-delete exchange can go with its last binding, and then has no alternate.
-		if x, _ := b.Exchange(from.VHost, name); !x.AutoDelete {
-			pending = append(pending, x.Alternate)
-		}
-		for binding := range b.ExplicitBindings(from.VHost, BindingFilter{Source: &name}) {
-			switch {
-			case binding.ToExchange:
-				pending = append(pending, binding.Dest)
-			case slices.Contains(deletedQueues, binding.Dest):
-				cut = true
-			default:
-				remaining = true
-			}
-		}
-	}
-	return cut, remaining
+	r.addStranded(c.b, c.vhost.name, routeChange{exchange: name, queues: partitions})
 }

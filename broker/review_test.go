@@ -61,6 +61,66 @@ func TestPolicyPreviewFollowsDeadLetters(t *testing.T) {
 	n.expectInventory("dead", "100 ready")
 }
 
+func TestPolicyPreviewFollowsChainsOfDeadLetters(t *testing.T) {
+	n := newTestNode(t)
+	n.classic("a", deadLetterTo("b")...)
+	n.classic("b", deadLetterTo("c", number("x-message-ttl", 0))...)
+	n.classic("c", deadLetterTo("z", number("x-max-length", 0))...)
+	n.classic("z", number("x-max-length-bytes", 10))
+	n.put("z", repeated("m", 10))
+	n.put("a", "ten-bytes! last")
+	u := n.policyUpdate("^a$", number("max-length", 1))
+	if lost := n.dryRun(u.Run).Lost; lost != 10 {
+		t.Errorf("the preview loses %d messages, want 10", lost)
+	}
+	n.ok(u.Run(nil))
+	n.expectInventory("z", "1 ready")
+}
+
+func TestPolicyPreviewOfDeadLettersInALimitedStream(t *testing.T) {
+	n := newTestNode(t)
+	n.classic("a", deadLetterTo("z")...)
+	n.classic("z", word("x-queue-type", "stream"), number("x-max-length-bytes", 25_000))
+	n.put("a", repeated(strings.Repeat("m", 10_000), 5))
+	n.expectPreview(n.policyUpdate("^a$", number("max-length", 0)).Run,
+		"Stream 'z' loses 3 messages (3 stored). The loss is an estimate, because a stream removes whole segments. It receives 5 messages.",
+		"Queue 'a' loses no messages. It dead-letters 5 messages. Policy 'p' applies.")
+}
+
+func TestPolicyPreviewCountsMessagesThatWaitForTheQueue(t *testing.T) {
+	n := newTestNode(t)
+	n.ok(n.policyUpdate("^z$", number("max-length", 1), word("overflow", "reject-publish")).Run(nil))
+	n.declareDelayed(word("x-delayed-routing", "when-due"))
+	n.bindDelayed("z")
+	n.putDelayed("later", "", "d e")
+	n.quorum("a", atLeastOnceTo("z")...)
+	n.put("a", "1 2 3 4")
+	for range 4 {
+		n.nackHead("a", false)
+	}
+	u := n.policyUpdate("^z$", number("max-length", 1))
+	if r := n.dryRun(u.Run); r.Lost != 3 || r.AtRisk != 2 {
+		t.Errorf("%d messages are lost and %d at risk, want 3 and 2", r.Lost, r.AtRisk)
+	}
+	n.ok(u.Run(nil))
+	n.elapse(deadLetterRetryMillis)
+	n.expectInventory("a", "no messages")
+	n.expectInventory("z", "1 ready")
+}
+
+func TestPolicyPreviewOfHeldMessagesThatLoseTheirAlternate(t *testing.T) {
+	n := newTestNode(t)
+	n.declareDelayed(word("x-delayed-routing", "when-due"))
+	n.classic("q")
+	n.ok(n.BindQueue("q", "amq.fanout", "", nil))
+	n.ok(n.b.PutPolicy(policyOf(t, "p", "later", "exchanges", 0, false, table.Table{word("alternate-exchange", "amq.fanout")})))
+	n.putDelayed("later", "", "a b")
+	u := NewPolicyUpdate(n.b)
+	n.ok(u.Delete("/", "p", false))
+	n.expectPreview(u.Run, "Exchange 'later' loses 2 messages (2 held until due). "+
+		"They are dropped when they are due, unless another queue is bound to it. Policy 'p' no longer applies.")
+}
+
 func TestPolicyPreviewEndsInDeadLetterCycle(t *testing.T) {
 	n := newTestNode(t)
 	n.classic("a", deadLetterTo("b")...)

@@ -70,10 +70,11 @@ func (x *transfer) NeedsBodies() bool {
 }
 
 // preview adds a message to the forecast instead of the batch.
-func (x *transfer) preview(m *Browsed, queues []*Queue) {
+func (x *transfer) preview(m *Browsed, pick *picked) {
+	f, queues := x.forecast, pick.to
 	var e *Error
 	for _, q := range queues {
-		if p := x.forecast.of(q); isBounded(q, p.settings) {
+		if p := f.of(q); isBounded(q, p.settings) {
 			e = cmp.Or(e, x.admit(q, p.hasRoom(m.Size)))
 		}
 	}
@@ -83,13 +84,14 @@ func (x *transfer) preview(m *Browsed, queues []*Queue) {
 	}
 	x.result.Done++
 	for _, q := range queues {
-		p := x.forecast.of(q)
+		p := f.of(q)
 		if !x.AllowDrops {
 			p.add(m.Size)
 			continue
 		}
 		before := p.Lost.Total() + p.DeadLettered
-		p.force(&m.Msg.Attributes, m.Size)
+		moved := lineage{parent: f.intern(lineage{root: x.from}), transfer: x}
+		p.force(m.Msg, queue.Source{Lineage: f.intern(moved), Place: pick.place})
 		x.result.Dropped += p.Lost.Total() + p.DeadLettered - before
 	}
 }

@@ -59,6 +59,26 @@ func TestMoveStopsAtTheSizeLimitOfAStream(t *testing.T) {
 	}
 }
 
+func TestSelectionSparesMessagesThatWereUnacked(t *testing.T) {
+	n := newTestNode(t)
+	n.classic("classic")
+	n.quorum("quorum")
+	for name, want := range map[string]string{"classic": "good*", "quorum": "good*1"} {
+		n.put(name, "good bad")
+		_, tag, _ := n.fetch(name)
+		deletion := Transfer{Browse: Browse{Queue: name, From: Before(StageReady), Limit: 1}, Deed: Delete}
+		n.dryRun(func(*Review) *Error {
+			shown, e := n.Transfer(&deletion)
+			deletion.Selection = shown.Selection
+			return e
+		})
+		n.ok(n.ch.Reject(tag, true))
+		n.end()
+		n.transfer(deletion)
+		n.expect(name, want)
+	}
+}
+
 func TestReplayReachesAllDestinationsOrNone(t *testing.T) {
 	n := newTestNode(t)
 	n.classic("dead")

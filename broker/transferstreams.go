@@ -1,40 +1,40 @@
 package broker
 
 import (
-	"github.com/firemq/firemq/broker/internal/inventory"
+	"math"
+
 	"github.com/firemq/firemq/broker/internal/store"
+	"github.com/firemq/firemq/broker/internal/streams"
+	"github.com/firemq/firemq/broker/message"
 )
 
-// streamTarget is a stream that receives messages of a transfer. A stream accepts every message and
-// removes old segments later, so the transfer keeps its own account of the room.
-type streamTarget struct {
-	limited bool
-	room    int64  // bytes until the size limit
-	first   uint64 // the oldest offset when the request began
+// streamRoom tracks the size limit of a stream during an action. The stream itself accepts every
+// message, and removes old segments later.
+type streamRoom struct {
+	bytes int64  // until the limit
+	first uint64 // the oldest offset when the request began
 }
 
-// admitToStream is admit for a stream. It charges a message that it admits.
+func newStreamRoom(q *Queue, s *streams.Settings) *streamRoom {
+	stats := q.stream.Log.Stats()
+	if s.SizeLimit() < 0 {
+		return &streamRoom{math.MaxInt64, stats.First}
+	}
+	return &streamRoom{s.SizeLimit() - stats.Bytes, stats.First}
+}
+
+// take charges a message, and reports whether it fits.
+func (r *streamRoom) take(m *message.Message) bool {
+	r.bytes -= store.RecordSize(m, 0)
+	return r.bytes >= 0
+}
+
+// admitToStream is admit for a stream.
 func (x *transfer) admitToStream(q *Queue, m *Browsed) *Error {
-	s := x.streams[q]
-	if s == nil {
-		limit, stats := q.stream.Settings().SizeLimit(), q.stream.Log.Stats()
-		s = &streamTarget{limited: limit >= 0, room: limit - stats.Bytes, first: stats.First}
-		x.streams[q] = s
+	if x.streams[q] == nil {
+		x.streams[q] = newStreamRoom(q, q.stream.Settings())
 	}
-	s.room -= store.RecordSize(m.Msg, 0)
-	if !s.limited || s.room >= 0 {
-		return nil
-	}
-	e := x.admit(q, false)
-	if e == nil && x.forecast != nil {
-		p := x.forecast.of(q)
-		if p.Lost.Total() == 0 {
-			p.Note("The loss is an estimate, because a stream removes whole segments.")
-		}
-		p.Lost[inventory.Stored]++
-		x.result.Dropped++
-	}
-	return e
+	return x.admit(q, x.streams[q].take(m.Msg))
 }
 
 // countStreamDrops follows the commit of the transferred messages.

@@ -46,6 +46,12 @@ func (r *request) prepareReview(e *endpoint) error {
 	if e.destructive&methodBits[string(r.Method())] != 0 {
 		r.review = &broker.Review{DryRun: e.preview}
 	}
+	// Other unknown parameters are ignored, as in RabbitMQ. The sender of these expects a protection.
+	for _, name := range [...]string{"max_lost", "dry_run", "dry-run"} {
+		if r.review != nil && r.has(name) {
+			return badRequestf("%s is not a parameter: use %s, or put %s before the path", name, api.MaxLostParameter, api.PreviewPrefix)
+		}
+	}
 	if !r.has(api.MaxLostParameter) {
 		return nil
 	}
@@ -71,7 +77,7 @@ func (r *request) handleReviewed() error {
 		return r.showPreview()
 	case r.review.DryRun && err == nil: // the object was deleted meanwhile
 		return missing
-	case r.review.Approved && err == nil:
+	case r.review.Approved && !r.review.Predicted && err == nil:
 		r.Response.Header.Set(api.LostHeader, strconv.Itoa(r.review.Lost))
 		r.auditDetails = append(r.auditDetails, "messages_lost", r.review.Lost)
 	}
@@ -81,7 +87,8 @@ func (r *request) handleReviewed() error {
 func (r *request) showPreview() error {
 	effects, omitted := r.review.Effects()
 	p := &r.preview
-	p.Lost, p.Omitted, p.Effects = r.review.Lost, omitted, make([]api.Effect, len(effects))
+	p.Lost, p.AtRisk, p.Omitted = r.review.Lost, r.review.AtRisk, omitted
+	p.Effects = make([]api.Effect, len(effects))
 	for i, e := range effects {
 		p.Effects[i] = api.Effect{
 			Object: objectOf(e.Object), Deleted: e.Deleted, Lost: inventoryOf(e.Lost),

@@ -123,6 +123,8 @@ func TestPreviewsAndExceededLimitsChangeNothing(t *testing.T) {
 		}
 	}
 	c.want(400, "DELETE", "/preview/queues/%2F/q?if-empty=true", nil)
+	c.want(400, "DELETE", "/queues/%2F/q?max_lost=0", nil)
+	c.want(400, "DELETE", "/queues/%2F/q?dry_run=true", nil)
 	c.want(404, "DELETE", "/preview/users/observer", nil)
 	c.want(405, "PUT", "/preview/queues/%2F/new", object{})
 	c.want(400, "DELETE", "/users/observer?max-lost=0", nil)
@@ -140,6 +142,9 @@ func TestActionsLoseWhatTheirPreviewsSaid(t *testing.T) {
 			if !strings.Contains(path, "/messages/") {
 				lost = strconv.Itoa(a.lost)
 				path += "?max-lost=" + lost
+			}
+			if strings.Contains(path, "policies") || method == "POST" { // a prediction is not reported as a result
+				lost = ""
 			}
 			if r := c.do(method, path, a.body); r.status >= 300 || r.header.Get(api.LostHeader) != lost {
 				t.Fatal(r)
@@ -162,6 +167,20 @@ func TestImportDeclaresDeadLetterQueueBeforeItAppliesLimits(t *testing.T) {
 	c.want(204, "POST", "/definitions/%2F", object{"policies": []object{lengthPolicy("p", 0, 2)}, "queues": []object{{"name": "dead"}}})
 	if n := get[api.Queue](c, "/queues/%2F/dead").Ready; n != 3 {
 		t.Errorf("%d dead letters arrived, want 3", n)
+	}
+}
+
+func TestImportPreviewDoesNotTrustRoutesThatItChanges(t *testing.T) {
+	c := start(t)
+	c.fillQueue("q", 3, object{"x-dead-letter-exchange": "amq.fanout"})
+	c.fillQueue("dead", 0, object{})
+	c.fillQueue("full", 2, object{"x-max-length": 2})
+	c.want(201, "POST", "/bindings/%2F/e/amq.fanout/q/dead", object{})
+	for queue, lost := range map[string]int{"dead": 0, "full": 2} {
+		document := object{"policies": []object{lengthPolicy("p", 0, 1)}, "bindings": []object{{"source": "amq.fanout", "destination": queue}}}
+		if p := c.preview("POST", "/definitions/%2F", document); p.Lost != lost {
+			t.Errorf("with a binding to %s: %+v", queue, p)
+		}
 	}
 }
 

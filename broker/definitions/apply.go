@@ -10,6 +10,7 @@ import (
 
 func (m *importer) planPolicies() *broker.PolicyUpdate {
 	u := broker.NewPolicyUpdate(m.b)
+	u.Bindings = slices.Clone(m.bindings)
 	for _, p := range m.policies {
 		if e := u.Put(p); e != nil {
 			m.fault("%s", e.Text)

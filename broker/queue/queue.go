@@ -254,6 +254,7 @@ type Queue struct {
 	soonest, resume int64
 
 	retained *ready // dead letters that wait for a retry; nil when there are none
+	requeues uint64 // see Requeues
 
 	debug debug
 }

@@ -28,6 +28,7 @@ func (q *Queue) RequeueFor(c *Consumer, e Entry, cause Cause, now int64, out *Ef
 		panic("BUG: queue: requeue to a closed queue")
 	}
 	q.settle(c, &e)
+	q.requeues++
 	delayed := cause.RetryAt > now
 	e.Redelivered, e.Priority = true, q.requeueLevel(&e, cause.Nacked && !delayed)
 	e.countRequeue(cause.Failed, cause.Failed || !q.cfg.FreeReturns)
@@ -83,6 +84,7 @@ func (q *Queue) Reclaim(c *Consumer, e Entry) {
 		panic("BUG: queue: requeue to a closed queue")
 	}
 	q.settle(c, &e)
+	q.requeues++
 	e.Redelivered, e.Priority = true, q.requeueLevel(&e, false)
 	q.transit = false
 	q.offerFirst()
@@ -105,6 +107,7 @@ const maxHeadRetries = 16 << 10
 
 // endRetry makes a retry ready, before the messages that were never delivered.
 func (q *Queue) endRetry(e *Entry, now int64, out *Effects) {
+	q.requeues++
 	q.offerFirst()
 	switch {
 	case !q.readmit(e, now, out):
@@ -138,6 +141,9 @@ func (q *Queue) Retries() (n int, bytes int64) {
 	}
 	return q.delays.total(retries)
 }
+
+// Requeues changes whenever a delivered message comes back, or its retry is due.
+func (q *Queue) Requeues() uint64 { return q.requeues }
 
 // HasRetried reports whether an entry may be Retried.
 func (q *Queue) HasRetried() bool { return q.retried }

@@ -54,9 +54,22 @@ func (t *Trial) Reconfigure(cfg Config, dead func([]Dead)) {
 	t.finish(&out, dead)
 }
 
+// Source is the caller's reference to a message that it adds to a trial.
+type Source struct {
+	Lineage uint16 // below MaxLineages
+	Place   Place  // of a ready message
+}
+
+// A Source is packed into Entry.Pos. A rank that does not fit refers to no message.
+const (
+	rankBits    = 43
+	MaxLineages = 1 << 12
+)
+
 // Publish adds a message without a delay or an expiration of its own. It ignores limits that reject.
-func (t *Trial) Publish(a *message.Attributes, size int, dead func([]Dead)) {
-	e := Entry{Seq: t.q.nextSeq, Pos: t.q.nextSeq, Journaled: true, Size: uint32(size)}
+func (t *Trial) Publish(a *message.Attributes, size int, from Source, dead func([]Dead)) {
+	pos := (uint64(from.Lineage)<<8|uint64(from.Place.Priority))<<rankBits | min(max(from.Place.Key, 1), 1<<rankBits-1)
+	e := Entry{Seq: t.q.nextSeq, Pos: pos, Journaled: true, Size: uint32(size)}
 	if t.q.cfg.MessageTTL == 0 {
 		e.Expiry = t.now
 	}
@@ -82,5 +95,11 @@ func (t *Trial) finish(out *Effects, dead func([]Dead)) {
 	}
 }
 
-// Original returns the place of a removed entry in the original queue, or false if Publish added it.
-func (t *Trial) Original(e *Entry) (Place, bool) { return t.q.PlaceOf(e, false), e.Seq < t.end }
+// SourceOf returns what Publish was given for an entry. An entry of the original queue has its place
+// there, and the lineage own.
+func (t *Trial) SourceOf(e *Entry, own uint16) Source {
+	if e.Seq < t.end {
+		return Source{own, t.q.PlaceOf(e, false)}
+	}
+	return Source{uint16(e.Pos >> (rankBits + 8)), Place{Priority: uint8(e.Pos >> rankBits), Key: e.Pos & (1<<rankBits - 1)}}
+}

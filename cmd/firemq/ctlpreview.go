@@ -74,6 +74,9 @@ func (x *ctl) perform(method, path string, body any) ([]byte, http.Header, error
 		err = x.printPreview(preview, "")
 		return nil, nil, cmp.Or(err, x.checkMaxLost(preview), retainedKept(preview.Retained, "would be deleted"), errPreviewed)
 	}
+	if preview.AtRisk > 0 {
+		fmt.Fprintf(x.t.err, "warning: %s can be lost later, which --max-lost does not count\n", count(preview.AtRisk, "message"))
+	}
 	separator := "?"
 	if strings.Contains(path, "?") {
 		separator = "&"
@@ -123,5 +126,8 @@ func formatPreview(p *api.Preview) string {
 		fmt.Fprintln(&b, count(p.Omitted, "more object"), "would be affected.")
 	}
 	fmt.Fprintln(&b, count(p.Lost, "message"), "would be lost.")
+	if p.AtRisk > 0 {
+		fmt.Fprintln(&b, count(p.AtRisk, "more message"), "can be lost later.")
+	}
 	return b.String()
 }

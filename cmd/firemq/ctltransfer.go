@@ -64,6 +64,9 @@ func (v *transfer) run(args []string) error {
 		return v.showPreview(path, body)
 	}
 	total, err := v.sendBatches(path, body)
+	if total.Done > 0 && total.Selection == "" {
+		fmt.Fprintln(v.t.err, "warning: this broker also takes later messages and does not report a destination's drops: upgrade it")
+	}
 	switch {
 	case err == nil:
 		v.warnOfMissing(&total)

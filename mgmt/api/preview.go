@@ -25,8 +25,9 @@ type Contents struct {
 // Preview says what an action would do.
 type Preview struct {
 	Lost    int      `json:"messages_lost"`
-	Effects []Effect `json:"effects"`         // the largest loss first
-	Omitted int      `json:"effects_omitted"` // their messages count in Lost
+	AtRisk  int      `json:"messages_at_risk"` // can be lost later; the effects say how
+	Effects []Effect `json:"effects"`          // the largest loss first
+	Omitted int      `json:"effects_omitted"`  // their messages count in Lost
 
 	// The response that the action would have.
 	Transfer *Transferred      `json:"transfer,omitempty"`

@@ -34,9 +34,10 @@ async function fetchPreview({ method, where, body }, signal) {
 }
 
 /** @param {Preview} preview @param {string[]} details */
-function describe({ messages_lost: lost, effects, effects_omitted: omitted }, details = []) {
+function describe({ messages_lost: lost, messages_at_risk: atRisk, effects, effects_omitted: omitted }, details = []) {
   return [
     h("strong", { class: lost > 0 && "problem" }, `${lost > 0 ? plural(lost, "message") : "No messages"} will be lost.`),
+    atRisk > 0 && h("p", { class: "problem" }, `${plural(atRisk, "more message")} can be lost later.`),
     [...details, ...(effects ?? []).map((e) => e.description)].map((text) => h("p", {}, text)),
     omitted > 0 && h("p", {}, `${plural(omitted, "more object is", "more objects are")} affected.`),
   ];

@@ -36,7 +36,8 @@ type Browser struct {
 	Visible    func(*message.Message) bool // nil: all messages
 	Numbering  Numbering
 
-	covers func(*Browsed) bool // the selection of a transfer; nil: all messages
+	covers   func(*Browsed) bool // the selection of a transfer; nil: all messages
+	requeues uint64              // of the queue when the current batch was copied
 }
 
 // Page passes the messages after req.From to each, until that returns false or a limit is reached.
@@ -49,7 +50,12 @@ func (b *Browser) Page(req *Browse, each func(m *Browsed) (more bool)) Page {
 // selectAll returns the selection of the messages that the queue has now.
 func (b *Browser) selectAll() Selection {
 	s := Selection{run: b.Numbering.run}
-	b.Inspect(func(q *queue.Queue) { s.end = q.NextSeq() })
+	b.Inspect(func(q *queue.Queue) {
+		s.end = q.NextSeq()
+		if retries, _ := q.Retries(); retries+q.Unacked() > 0 {
+			s.requeues = q.Requeues() + 1
+		}
+	})
 	return s
 }
 
@@ -131,6 +137,7 @@ func (b *Browser) nextBatch(from Cursor, list []Browsed) (_ []Browsed, more bool
 	}
 	entries := make([]queue.Entry, 0, Batch)
 	b.Inspect(func(q *queue.Queue) {
+		b.requeues = q.Requeues()
 		more = q.Browse(&from.place, Batch, &entries)
 		for i := range entries {
 			e := &entries[i]

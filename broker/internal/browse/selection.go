@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"strconv"
-	"strings"
 )
 
 // Numbering converts a queue's sequence numbers to those that operators see.
@@ -44,6 +42,8 @@ func (n Numbering) Shown(seq uint64) uint64 {
 type Selection struct {
 	run uint64 // see Numbering
 	end uint64 // the queue's next sequence number and rank
+	// requeues is 0 if no message could come back at that moment, and otherwise Queue.Requeues plus 1.
+	requeues uint64
 }
 
 // covers reports whether a ready message belongs to the selection. A message that has become due since
@@ -52,21 +52,26 @@ func (s Selection) covers(m *Browsed, action Action) bool {
 	return m.place.Key < s.end || m.Seq < s.end && m.Redelivered && action != Copy
 }
 
+// mayBeUnseen reports whether a consumer may have had the message when the selection was made. A queue
+// does not record when a message came back, so this holds for all requeued ones once any has.
+func (s Selection) mayBeUnseen(m *Browsed, requeues uint64) bool {
+	return s.requeues != 0 && s.requeues != requeues+1 && m.Deliveries > 0
+}
+
 // String encodes the selection for clients.
 func (s Selection) String() string {
 	if s == (Selection{}) {
 		return ""
 	}
-	return fmt.Sprintf("%x-%d", s.run, s.end)
+	return fmt.Sprintf("%x-%d-%d", s.run, s.end, s.requeues)
 }
 
 // ParseSelection is the inverse of Selection.String, except for the zero value.
 func ParseSelection(text string) (Selection, error) {
-	runText, endText, _ := strings.Cut(text, "-")
-	run, runErr := strconv.ParseUint(runText, 16, 64)
-	end, endErr := strconv.ParseUint(endText, 10, 64)
-	if runErr != nil || endErr != nil || run == 0 {
+	var s Selection
+	_, err := fmt.Sscanf(text, "%x-%d-%d", &s.run, &s.end, &s.requeues)
+	if err != nil || s.run == 0 || s.String() != text {
 		return Selection{}, errors.New("invalid selection: use the selection of a preview or of a page of messages")
 	}
-	return Selection{run, end}, nil
+	return s, nil
 }

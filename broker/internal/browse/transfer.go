@@ -72,7 +72,11 @@ func (b *Browser) Select(req *Transfer, result *Transferred, x Executor) *base.E
 		return base.Errorf(base.PreconditionFailed,
 			"the selection is from another queue, or from before a restart or failover; select the messages again")
 	}
-	b.covers = func(m *Browsed) bool { return selection.covers(m, req.Deed) }
+	b.covers = func(m *Browsed) bool {
+		// A preview has promised to skip unacked messages. A sequence number names its message anyway.
+		unseen := req.Sequences == nil && req.Selection.mayBeUnseen(m, b.requeues)
+		return selection.covers(m, req.Deed) && !unseen
+	}
 	result.Page = Page{Next: req.From, More: true, Selection: selection}
 	if req.From.place.Key >= minShifted { // BeforeSequence was given a shifted number
 		result.Next = BeforeSequence(b.Numbering.shiftFrom)

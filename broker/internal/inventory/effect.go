@@ -71,7 +71,7 @@ const MaxEffects = 1000
 
 // Report collects the effects of one action. It keeps the most harmful ones, and counts all.
 type Report struct {
-	Lost int // messages
+	Lost, AtRisk int // messages
 
 	count   int
 	effects []Effect
@@ -80,6 +80,7 @@ type Report struct {
 // Add adds the effect on another object.
 func (r *Report) Add(e Effect) {
 	r.Lost += e.Lost.Total()
+	r.AtRisk += e.AtRisk
 	r.count++
 	r.effects = append(r.effects, e)
 	if len(r.effects) == 2*MaxEffects {

@@ -86,12 +86,11 @@ func (s *Stream) Configure(d Declaration, definition []byte) {
 	s.Log.Configure(c)
 }
 
-// Preview returns how many messages retention would remove under other policies, and whether those
-// turn compaction on.
-func (s *Stream) Preview(user, operator *policy.Policy) (lost int, startsCompaction bool) {
+// Preview returns the settings under other policies, and how many messages retention would remove.
+func (s *Stream) Preview(user, operator *policy.Policy) (_ *Settings, lost int) {
 	old := s.Settings()
 	n, c := s.resolve(Declaration{Args: old.Args, Own: old.Own, User: user, Operator: operator})
-	return int(s.Log.WouldExpire(c)), n.Compacts && !old.Compacts
+	return n, int(s.Log.WouldExpire(c))
 }
 
 func (s *Stream) resolve(d Declaration) (*Settings, stream.Config) {

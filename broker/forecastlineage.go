@@ -1,0 +1,53 @@
+package broker
+
+import (
+	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/broker/queue"
+)
+
+// A forecast keeps no messages, so that its memory stays small. When a message that it has added to a
+// queue dies there, it reads the original again and repeats the steps that the message has taken.
+
+// lineage is a sequence of such steps. Its index in forecast.lineages fits into a queue.Source.
+type lineage struct {
+	root   *Queue // has the original; nil unless this is the first step
+	parent uint16
+	// The message was either dead-lettered by a queue, or copied by a transfer.
+	via      *queueForecast
+	reason   queue.Reason
+	transfer *transfer
+}
+
+// intern returns the index of a lineage, or 0 if there are too many. That index loads no message.
+func (f *forecast) intern(l lineage) uint16 {
+	if f.lineageIDs[l] == 0 && len(f.lineages) < queue.MaxLineages {
+		f.lineageIDs[l] = uint16(len(f.lineages))
+		f.lineages = append(f.lineages, l)
+	}
+	return f.lineageIDs[l]
+}
+
+// load returns a message as it would be after its steps, or nil. The caller gets a reference.
+func (f *forecast) load(s queue.Source) *message.Message {
+	l := f.lineages[s.Lineage]
+	switch {
+	case s.Lineage == 0:
+		return nil
+	case l.root != nil:
+		return l.root.browser().MessageAt(s.Place)
+	}
+	m := f.load(queue.Source{Lineage: l.parent, Place: s.Place})
+	if m == nil {
+		return nil
+	}
+	defer m.Release()
+	if l.transfer != nil {
+		origin, _ := l.transfer.from.browser().Origin(&Browsed{Msg: m}) // a replay has checked it before
+		return l.transfer.copyOf(m, &origin)
+	}
+	route, err := l.via.route(m, l.reason)
+	if err != nil {
+		return nil
+	}
+	return route.deadLetterOf(f.b, m)
+}
