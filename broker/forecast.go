@@ -24,6 +24,7 @@ type forecast struct {
 	order    []*queueForecast
 	// rerouted means that the action also changes routes, so today's say nothing about dead letters.
 	rerouted bool
+	reached  map[Object]map[string]bool // the queues behind an exchange; see feeds
 
 	lineages   []lineage
 	lineageIDs map[lineage]uint16
@@ -50,7 +51,7 @@ func newForecast(b *Broker) *forecast {
 	return &forecast{
 		b: b, now: b.opt.Now(), deadline: time.Now().Add(forecastTime),
 		settings: map[*Queue]*effective{}, queues: map[*Queue]*queueForecast{},
-		lineages: make([]lineage, 1), lineageIDs: map[lineage]uint16{},
+		lineages: make([]lineage, 1), lineageIDs: map[lineage]uint16{}, reached: map[Object]map[string]bool{},
 	}
 }
 

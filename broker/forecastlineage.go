@@ -42,7 +42,10 @@ func (f *forecast) load(s queue.Source) *message.Message {
 	}
 	defer m.Release()
 	if l.transfer != nil {
-		origin, _ := l.transfer.from.browser().Origin(&Browsed{Msg: m}) // a replay has checked it before
+		origin, e := l.transfer.from.browser().Origin(&Browsed{Msg: m})
+		if e != nil && l.transfer.Deed == Replay {
+			return nil
+		}
 		return l.transfer.copyOf(m, &origin)
 	}
 	route, err := l.via.route(m, l.reason)

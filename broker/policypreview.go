@@ -162,7 +162,7 @@ func (p *queueForecast) warn(n int, format string, args ...any) {
 // stops rejecting publishes, those that they retain arrive at once instead.
 func (p *queueForecast) receiveWaiting(feeders []*Queue, unblocks bool) (later int) {
 	for _, q := range feeders {
-		if !feeds(q, cmp.Or(p.f.settings[q], q.settings.Load()), p.q) {
+		if !p.f.feeds(q, cmp.Or(p.f.settings[q], q.settings.Load()), p.q) {
 			continue
 		}
 		counts, held := q.Counts(), QueueContents(q).Messages

@@ -33,7 +33,7 @@ func (c *routeChange) effectOn(holder *Queue) (e Effect, affected bool) {
 		return e, false
 	}
 	cut, remaining := c.follow(holder.b, held.VHost, held.Name)
-	if cut && remaining {
+	if cut && len(remaining) > 0 {
 		e.AtRisk = n
 		e.Note("It holds %s, and drops each one that matches no remaining binding when it is due.", inventory.Messages(n))
 	} else if cut {
@@ -44,8 +44,9 @@ func (c *routeChange) effectOn(holder *Queue) (e Effect, affected bool) {
 }
 
 // follow walks all routes from an exchange, whatever their keys. It reports whether the change cuts
-// one, and whether one still ends at a queue.
-func (c *routeChange) follow(b *Broker, vhost, exchange string) (cut, remaining bool) {
+// one, and returns the queues at which the others end.
+func (c *routeChange) follow(b *Broker, vhost, exchange string) (cut bool, remaining map[string]bool) {
+	remaining = map[string]bool{}
 	seen := map[string]bool{"": true} // no alternate exchange
 	for pending := []string{exchange}; len(pending) > 0; pending = pending[1:] {
 		name := pending[0]
@@ -66,7 +67,7 @@ func (c *routeChange) follow(b *Broker, vhost, exchange string) (cut, remaining 
 			case binding.ToExchange:
 				pending = append(pending, binding.Dest)
 			default:
-				remaining = true
+				remaining[binding.Dest] = true
 			}
 			kept++
 		}
@@ -83,13 +84,16 @@ func (c *routeChange) follow(b *Broker, vhost, exchange string) (cut, remaining 
 }
 
 // feeds reports whether the dead letters of a queue, or the messages of a holder, can reach target.
-func feeds(q *Queue, s *effective, target *Queue) bool {
+func (f *forecast) feeds(q *Queue, s *effective, target *Queue) bool {
 	switch {
 	case s.DeadLetterExchange == nil || q == target:
 		return false
 	case *s.DeadLetterExchange == "":
 		return s.DeadLetterKey == nil || *s.DeadLetterKey == target.name
 	}
-	reached, _ := (&routeChange{queues: []string{target.name}}).follow(q.b, q.vhost, *s.DeadLetterExchange)
-	return reached
+	x := Object{Kind: inventory.Exchange, VHost: q.vhost, Name: *s.DeadLetterExchange}
+	if f.reached[x] == nil { // one walk serves all targets
+		_, f.reached[x] = new(routeChange).follow(q.b, x.VHost, x.Name)
+	}
+	return f.reached[x][target.name]
 }

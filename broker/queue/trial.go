@@ -10,6 +10,7 @@ type Trial struct {
 	end  uint64 // the original's next rank when the copy began; Publish numbers its entries from here
 	now  int64
 	page []Entry
+	last Place // of the ready entry that was copied last
 }
 
 // NewTrial returns an empty trial for Copy. Time stands still in it.
@@ -35,6 +36,12 @@ func (t *Trial) Copy(from *Queue) (more bool) {
 		c := Entry{Seq: e.rank(), Pos: e.rank(), Journaled: true, Expiry: e.Expiry, Size: e.Size, Priority: e.Priority, Grade: e.Grade}
 		if t.at.Delayed {
 			c.Retried, c.Due = true, t.now+1
+		} else {
+			// Restore needs rising numbers, but two ranks can be equal once Entry.Lag is at its maximum.
+			if from.PlaceOf(&e, false).Priority == t.last.Priority {
+				c.Seq = max(c.Seq, t.last.Key+1)
+			}
+			t.last = t.q.PlaceOf(&c, false)
 		}
 		t.q.Restore(c)
 	}
