@@ -159,6 +159,10 @@ var arrows = map[string][]string{
 
 	"internal/backup": {"internal/cluster/replica", "internal/vfs"},
 
+	// Object storage.
+	"internal/bucket":            {},
+	"internal/bucket/buckettest": {"internal/bucket"},
+
 	// What joins and shows them.
 	"mgmt/internal/httpd":    {"internal/admission", "internal/forwarded"},
 	"mgmt/internal/jsonview": {"mgmt/api"},

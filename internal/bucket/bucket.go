@@ -1,0 +1,59 @@
+// Package bucket stores objects in an S3 bucket or in a directory. It knows nothing of their content.
+package bucket
+
+import (
+	"context"
+	"crypto/md5"
+	"errors"
+	"io"
+)
+
+// Store is the objects below one prefix. Keys are slash-separated and relative to that prefix.
+//
+// Its methods are safe for concurrent use. They return as soon as their context ends, even if the
+// store hangs, and no callback runs after they have returned. An error of a callback ends the call,
+// and errors.Is finds it in the result. A failed Put or Delete can still take effect later.
+type Store interface {
+	// Put creates an object, which appears complete or not at all.
+	Put(ctx context.Context, key string, body Body) error
+	// Get passes length bytes from offset on to read. A repeated request calls read again from the
+	// start. A response that ends early is an error of the reader, and never io.EOF.
+	Get(ctx context.Context, key string, offset, length int64, read func(io.Reader) error) error
+	// List visits each object directly in dir, such as "points/", once and in any order. It omits the
+	// keys up to and including after. It returns nil only if the listing is complete.
+	List(ctx context.Context, dir, after string, visit func(Object) error) error
+	// Delete removes an object. A missing object is no error.
+	Delete(ctx context.Context, key string) error
+}
+
+// Object is an entry of a listing.
+type Object struct {
+	Key      string
+	Size     int64
+	Archived bool // its storage class does not allow Get
+}
+
+// Body is the content of a new object.
+type Body struct {
+	Size int64
+	MD5  [md5.Size]byte
+	// Write writes the content, once for each attempt. Put fails if Write fails, even after the last byte.
+	Write func(io.Writer) error
+}
+
+// Bytes returns a Body for content in memory.
+func Bytes(content []byte) Body {
+	write := func(w io.Writer) error {
+		_, err := w.Write(content)
+		return err
+	}
+	return Body{Size: int64(len(content)), MD5: md5.Sum(content), Write: write}
+}
+
+var (
+	// ErrNotFound reports an object that is missing or archived. A missing bucket is another error.
+	ErrNotFound = errors.New("the object is missing or archived")
+	// ErrCorrupt reports an object that is shorter than the requested range. The callback of Get also
+	// returns it for wrong content, which makes a client repeat the request.
+	ErrCorrupt = errors.New("the object is damaged")
+)

@@ -1,0 +1,43 @@
+package api
+
+import "time"
+
+// BucketStatus is the state of continuous backup, as GET /api/bucket returns it.
+type BucketStatus struct {
+	URL             string  `json:"url,omitempty"`
+	State           string  `json:"state"`
+	Writer          string  `json:"writer,omitempty"`       // the ID under which this broker writes
+	OtherWriter     string  `json:"other_writer,omitempty"` // in the states guest and conflict
+	IntervalSeconds float64 `json:"interval_seconds"`
+	KeepSeconds     float64 `json:"keep_seconds"`
+
+	Points      int       `json:"points"`
+	OldestPoint time.Time `json:"oldest_point,omitzero"`
+	NewestPoint time.Time `json:"newest_point,omitzero"`
+	// AgeSeconds is the time since the bucket last had all of this broker's data. An idle broker
+	// writes no points, but its age stays below the interval. Without a point, it counts from the start.
+	AgeSeconds   float64 `json:"age_seconds"`
+	PendingBytes int64   `json:"pending_bytes"` // that the latest attempt has yet to upload
+	StoredBytes  int64   `json:"stored_bytes"`
+
+	Error          string `json:"error,omitempty"`         // of the last attempt to write a point
+	CleanupError   string `json:"cleanup_error,omitempty"` // of the last removal of old points
+	MissingObjects int    `json:"missing_objects"`         // that listed points need, at the last check
+	// DamagedFiles has the first few local files in which an upload found a wrong checksum.
+	DamagedFiles []string `json:"damaged_files,omitempty"`
+
+	// Totals since the start of the process.
+	Requests       map[string]int64 `json:"requests,omitempty"` // by operation: put, get, list and delete
+	FailedRequests int64            `json:"failed_requests"`
+	UploadedBytes  int64            `json:"uploaded_bytes"`
+}
+
+// The values of BucketStatus.State.
+const (
+	BucketOff      = "off"      // no bucket is configured
+	BucketStandby  = "standby"  // this cluster node is not the leader
+	BucketStarting = "starting" // the broker has not listed the bucket yet
+	BucketWriter   = "writer"   // the broker writes points and removes old ones
+	BucketGuest    = "guest"    // the prefix has another broker's points, so this one writes nothing
+	BucketConflict = "conflict" // another broker writes too, so this one deletes nothing
+)
