@@ -145,6 +145,9 @@ func endpoints() []endpoint {
 		{path: "/cluster-name", level: member, write: administrator, get: getClusterName, put: putClusterName},
 
 		{path: "/backup", write: administrator, post: postBackup},
+		{path: "/bucket", level: monitoring, get: getBucket},
+		{path: "/bucket/sync", write: administrator, post: syncBucket},
+		{path: "/bucket/take-over", write: administrator, post: takeOverBucket},
 		{path: "/losses", write: administrator, delete: deleteLosses},
 		{path: "/definitions", level: administrator, write: administrator, definitions: true, get: exportAll, post: importAll, destructive: onPost},
 		{path: "/check-definitions", level: administrator, write: administrator, definitions: true, post: importAll},

@@ -64,6 +64,8 @@ type Options struct {
 
 	// Backup returns an archive of b's data, and the size of the files in it; nil: there is no data.
 	Backup func(b *broker.Broker) (archive io.ReadCloser, size int64, err error)
+	// Bucket is the continuous backup; nil: it is off.
+	Bucket Bucket
 
 	// Admin is a Unix socket on which a request without credentials has every right. Metrics is a TCP
 	// listener for /metrics and /healthz only. Either may be nil. Close closes them.

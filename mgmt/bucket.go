@@ -1,0 +1,74 @@
+package mgmt
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/valyala/fasthttp"
+
+	"github.com/firemq/firemq/mgmt/api"
+)
+
+// Bucket is a node's continuous backup. Its methods are safe for concurrent use. Sync and TakeOver
+// must return when their context ends, because shutdown and a change of leader wait for them.
+type Bucket interface {
+	// Status never blocks.
+	Status() api.BucketStatus
+	// Sync returns when a restore point has everything that was confirmed before the call, or with
+	// the error of that attempt.
+	Sync(ctx context.Context) error
+	// TakeOver returns when this broker is the writer and has written a point. The take-over
+	// continues if ctx ends.
+	TakeOver(ctx context.Context) error
+}
+
+// The default and the limit of the parameter "timeout", in seconds. The default is below the usual
+// timeout of a reverse proxy.
+const (
+	bucketWait    = 30
+	maxBucketWait = 24 * 60 * 60
+)
+
+func (s *Server) bucketStatus() api.BucketStatus {
+	if s.opt.Bucket == nil {
+		return api.BucketStatus{State: api.BucketOff}
+	}
+	return s.opt.Bucket.Status()
+}
+
+func getBucket(r *request) error { return r.ok(r.s.bucketStatus()) }
+
+func syncBucket(r *request) error { return r.awaitBucket("sync", Bucket.Sync) }
+
+func takeOverBucket(r *request) error { return r.awaitBucket("take-over", Bucket.TakeOver) }
+
+// awaitBucket reports an unfinished upload as an error and not as 202, because a script may discard
+// the broker's disk after a success.
+func (r *request) awaitBucket(name string, operation func(Bucket, context.Context) error) error {
+	if r.s.opt.Bucket == nil {
+		return badRequestf("continuous backup is off on %s; start the broker with --bucket", r.s.opt.Node)
+	}
+	seconds, err := r.number("timeout", bucketWait, 1, maxBucketWait)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(r.s.ctx, time.Duration(seconds)*time.Second)
+	defer cancel()
+	err = operation(r.s.opt.Bucket, ctx)
+	status := r.s.bucketStatus()
+	if err == nil {
+		return r.ok(status)
+	}
+	// Other requests are audited only on success, but this one can still take effect.
+	r.s.opt.Broker.Audit(r.user.Name, r.RemoteAddr(), "POST "+r.path, "completed", false)
+	switch {
+	case ctx.Err() != nil: // carryOut replaces this if the tenure has ended
+		return failed(fasthttp.StatusGatewayTimeout, "still_running", fmt.Sprintf(
+			"the %s is still running after %s, with %s left to upload; it continues, see firemq ctl bucket status",
+			name, count(seconds, "second", "seconds"), bytesText(uint64(status.PendingBytes))))
+	case status.State == api.BucketGuest:
+		return failed(fasthttp.StatusConflict, "not_writer", fmt.Sprintf("bucket %s failed: %v", name, err))
+	}
+	return failed(fasthttp.StatusBadGateway, "bucket_error", fmt.Sprintf("bucket %s failed: %v", name, err))
+}
