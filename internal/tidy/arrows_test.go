@@ -160,7 +160,7 @@ var arrows = map[string][]string{
 	"internal/backup": {"internal/cluster/replica", "internal/vfs"},
 
 	// Object storage.
-	"internal/bucket":            {},
+	"internal/bucket":            {"internal/pemfile", "internal/vfs"},
 	"internal/bucket/buckettest": {"internal/bucket"},
 
 	// What joins and shows them.
@@ -301,6 +301,7 @@ var testArrows = map[string][]string{
 // one touches one package.
 var homes = map[string][]string{
 	"github.com/go-ldap/ldap/v3":              {"server/internal/ldapauth", "test/backends"},
+	"github.com/minio/minio-go/v7":            {"internal/bucket"},
 	"github.com/youmark/pkcs8":                {"internal/pemfile", "test/security", "test/shovel"},
 	"github.com/panjf2000/gnet/v2":            {"loop"},
 	"github.com/tinylib/msgp":                 {"frames/fmq1", "sdk/go"},

@@ -1,0 +1,161 @@
+package bucket
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+)
+
+// attempt is one request, or all pages of a listing. The first call of end sets its result.
+type attempt struct {
+	client *Client
+	ctx    context.Context
+	end    context.CancelCauseFunc
+	// watchdog runs only while the caller waits for the store, so a slow callback is no timeout.
+	watchdog *time.Timer
+}
+
+// errFinished is the result of a successful attempt. It is an error only for an unfinished upload.
+var errFinished = errors.New("the store responded before it had the object; check --bucket-endpoint")
+
+func (c *Client) attempt(ctx context.Context, try func(*attempt) error) error {
+	a := &attempt{client: c}
+	a.ctx, a.end = context.WithCancelCause(ctx)
+	defer a.end(nil)
+	stop := context.AfterFunc(c.closed, func() { a.end(errClosed) })
+	defer stop()
+	a.watchdog = time.AfterFunc(stallTimeout, a.timeOut)
+	a.watchdog.Stop()
+	defer a.watchdog.Stop()
+	return try(a)
+}
+
+func (a *attempt) run(request func() error) error {
+	if err := a.start(request); err != nil {
+		return err
+	}
+	return a.wait(stallTimeout)
+}
+
+// start runs request on a new goroutine. It waits for a slot as long as other attempts advance.
+func (a *attempt) start(request func() error) error {
+	for {
+		progress := a.client.progress.Load()
+		select {
+		case a.client.slots <- struct{}{}:
+			go func() {
+				a.end(cmp.Or(request(), errFinished))
+				<-a.client.slots
+			}()
+			return nil
+		case <-a.ctx.Done():
+			return context.Cause(a.ctx)
+		case <-time.After(stallTimeout):
+			if a.client.progress.Load() == progress {
+				a.timeOut()
+			}
+		}
+	}
+}
+
+func (a *attempt) wait(timeout time.Duration) error {
+	a.watchdog.Reset(timeout)
+	<-a.ctx.Done()
+	if err := context.Cause(a.ctx); err != errFinished {
+		return err
+	}
+	a.client.progress.Add(1)
+	return nil
+}
+
+// advance restarts the watchdog.
+func (a *attempt) advance() {
+	a.client.progress.Add(1)
+	a.watchdog.Reset(stallTimeout)
+}
+
+func (a *attempt) timeOut() {
+	a.end(transient{fmt.Errorf("%w: no progress for %v; %s", errStalled, stallTimeout, a.client.backend.advice())})
+}
+
+// pipe returns a pipe whose ends both fail when the attempt ends.
+func (a *attempt) pipe() (*io.PipeReader, *io.PipeWriter) {
+	r, w := io.Pipe()
+	context.AfterFunc(a.ctx, func() { r.Close() })
+	return r, w
+}
+
+// transfer reads or writes the attempt's pipe under the watchdog.
+func (a *attempt) transfer(move func([]byte) (int, error), p []byte) (int, error) {
+	a.watchdog.Reset(stallTimeout)
+	n, err := move(p)
+	a.watchdog.Stop()
+	if err != nil {
+		return n, context.Cause(a.ctx)
+	}
+	a.client.progress.Add(1)
+	return n, nil
+}
+
+// upload is the writer for Body.Write. It withholds the last byte, so that the store cannot create
+// the object before Body.Write has succeeded.
+type upload struct {
+	*attempt
+	pipe *io.PipeWriter
+	left int64
+	last []byte
+	err  error
+}
+
+func (u *upload) Write(p []byte) (int, error) {
+	n := len(p)
+	u.left -= int64(n)
+	if u.left < 0 {
+		u.err = cmp.Or(u.err, errSize)
+	}
+	if u.left == 0 && n > 0 {
+		u.last = []byte{p[n-1]}
+		p = p[:n-1]
+	}
+	if u.err == nil {
+		u.err = u.send(p)
+	}
+	if u.err != nil {
+		return 0, u.err
+	}
+	return n, nil
+}
+
+func (u *upload) send(p []byte) error {
+	for chunk := range slices.Chunk(p, chunkSize) {
+		n, err := u.transfer(u.pipe.Write, chunk)
+		u.client.uploaded.Add(int64(n))
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// download is the reader for the callback of Get.
+type download struct {
+	*attempt
+	pipe *io.PipeReader
+	left int64
+	err  error
+}
+
+func (d *download) Read(p []byte) (n int, _ error) {
+	if d.left > 0 {
+		n, d.err = d.transfer(d.pipe.Read, p)
+		d.left -= int64(n)
+		d.client.downloaded.Add(int64(n))
+		return n, d.err
+	}
+	d.err = d.wait(stallTimeout)
+	return 0, cmp.Or(d.err, io.EOF)
+}
