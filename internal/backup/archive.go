@@ -1,4 +1,5 @@
-// Package backup writes and restores archives of a data directory.
+// Package backup writes and restores archives of a data directory. Continuous backup (package points)
+// shares its Target, and reads a directory through its Source.
 //
 // An archive is a tar file with the files of a standalone directory, followed by a manifest of their
 // sizes and checksums. It is written from the same list of files and the same replica.Source as a
@@ -21,10 +22,13 @@ import (
 )
 
 const (
-	manifestName  = "firemq-backup.json"
-	formatFile    = "node.json"
+	manifestName = "firemq-backup.json"
+
 	archiveFormat = 1
 )
+
+// FormatFile has the format of a data directory. Every backup includes it.
+const FormatFile = "node.json"
 
 type manifest struct {
 	Format int     `json:"format"`
@@ -137,7 +141,7 @@ func checkManifest(archive io.Reader, rest io.Reader, found []entry) error {
 			return fmt.Errorf("%w: %q does not match its checksum", ErrInvalid, want.Name)
 		}
 	}
-	if len(found) != len(m.Files) || !slices.ContainsFunc(found, func(e entry) bool { return e.Name == formatFile }) {
+	if len(found) != len(m.Files) || !slices.ContainsFunc(found, func(e entry) bool { return e.Name == FormatFile }) {
 		return fmt.Errorf("%w: the manifest does not list the expected files", ErrInvalid)
 	}
 	trailer := make([]byte, -len(document)&(blockSize-1)+2*blockSize) // padding and two zero blocks

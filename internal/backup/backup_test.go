@@ -19,7 +19,7 @@ import (
 
 func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
 
-var sample = map[string]string{formatFile: `{"format": 2}`, "journal/1.seg": strings.Repeat("x", 700), "journal/empty": ""}
+var sample = map[string]string{FormatFile: `{"format": 2}`, "journal/1.seg": strings.Repeat("x", 700), "journal/empty": ""}
 
 func archiveOf(t testing.TB, files map[string]string) []byte {
 	s := Snapshot{Send: func(f replica.File, _ int64, w io.Writer) error {
@@ -64,7 +64,7 @@ func TestRestoreIsAllOrNothing(t *testing.T) {
 	dir := filepath.Join(parent, "data")
 	for _, bad := range [][]byte{
 		nil, archive[:len(archive)-1], bytes.Replace(archive, []byte("xxx"), []byte("xyx"), 1),
-		archiveOf(t, map[string]string{formatFile: "", "../outside": "x"}), archiveOf(t, map[string]string{"other": ""}),
+		archiveOf(t, map[string]string{FormatFile: "", "../outside": "x"}), archiveOf(t, map[string]string{"other": ""}),
 	} {
 		err := Restore(bytes.NewReader(bad), dir)
 		if left, _ := os.ReadDir(parent); !errors.Is(err, ErrInvalid) || len(left) > 0 {
@@ -92,7 +92,7 @@ func TestArchiveOfManyFiles(t *testing.T) {
 }
 
 func verifyEmptyFiles(t *testing.T, count int, prefix string) {
-	s := Snapshot{Files: []replica.File{{Name: formatFile}}, Send: func(replica.File, int64, io.Writer) error { return nil }}
+	s := Snapshot{Files: []replica.File{{Name: FormatFile}}, Send: func(replica.File, int64, io.Writer) error { return nil }}
 	for i := range count {
 		s.Files = append(s.Files, replica.File{Name: fmt.Sprint(prefix, i)})
 	}

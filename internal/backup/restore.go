@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -16,67 +17,147 @@ import (
 // unfinished is the content of node.json during a restore. A broker refuses to start with it.
 const unfinished = "An interrupted firemq restore left this directory. Empty it and restore again.\n"
 
-// RestoredFile has the time of the restore that created a directory, in Unix ms.
-const RestoredFile = "restored"
+const (
+	// RestoredFile has the time of the restore that created a directory, in Unix ms.
+	RestoredFile = "restored"
 
-// Restore extracts an archive into dir, which must be empty or absent. After an error, dir is as
-// it was before.
-func Restore(r io.Reader, dir string) (err error) {
+	stagedFormatFile = FormatFile + ".restoring"
+	lockFile         = "firemq.lock"
+	lostAndFound     = "lost+found" // in the root of a new file system
+)
+
+// HoldsData reports whether a restore would refuse dir. What a failed start or an interrupted restore
+// has left does not count.
+func HoldsData(dir string) (bool, error) {
 	entries, err := os.ReadDir(dir)
-	absent := errors.Is(err, fs.ErrNotExist)
-	if err != nil && !absent {
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	if err != nil || wasInterrupted(dir) {
+		return false, err
+	}
+	return slices.ContainsFunc(entries, func(e os.DirEntry) bool {
+		return e.Name() != lostAndFound && e.Name() != lockFile && e.Name() != FormatFile+".tmp"
+	}), nil
+}
+
+func wasInterrupted(dir string) bool {
+	format, _ := vfs.ReadFile(vfs.OS{}, filepath.Join(dir, FormatFile), int64(len(unfinished)))
+	return string(format) == unfinished
+}
+
+// Target is a data directory that is being restored.
+type Target struct {
+	dir     string
+	created map[string]bool // the names in dir that an error removes
+}
+
+// Path returns where to write a file of the backup, and creates its directory.
+func (t *Target) Path(name string) (string, error) {
+	top, _, _ := strings.Cut(name, "/")
+	switch top {
+	case lostAndFound, lockFile, stagedFormatFile:
+		return "", fmt.Errorf("%w: unexpected entry %q", ErrInvalid, name)
+	case FormatFile:
+		top, name = stagedFormatFile, stagedFormatFile
+	}
+	t.created[top] = true
+	path := filepath.Join(t.dir, name)
+	return path, vfs.OS{}.MakeDir(filepath.Dir(path))
+}
+
+func (t *Target) clear() (err error) {
+	for name := range t.created {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(t.dir, name)))
+	}
+	return err
+}
+
+// Fill calls write, which must write and fsync the files of a backup. dir must not hold data. No
+// broker opens it before it is complete, and an error leaves nothing in it.
+func Fill(dir string, write func(*Target) error) (err error) {
+	if err := refuseData(dir); err != nil {
 		return err
 	}
-	for _, e := range entries {
-		if e.Name() != "lost+found" { // the root of a new file system
-			return fmt.Errorf("data directory %s is not empty and was not changed; restore into a new or empty directory", dir)
-		}
-	}
+	_, err = os.Stat(dir)
+	absent := errors.Is(err, fs.ErrNotExist)
 	if err := (vfs.OS{}).MakeDir(filepath.Clean(dir)); err != nil {
 		return err
 	}
-	marker, created := filepath.Join(dir, formatFile), map[string]bool{}
-	defer func() {
-		if err == nil {
-			return
-		}
-		for name := range created {
-			os.RemoveAll(filepath.Join(dir, name))
-		}
-		if os.Remove(marker); absent {
-			os.Remove(dir)
-		}
-	}()
+	// The lock tells a running restore from an interrupted one.
+	lock, err := vfs.Lock(filepath.Join(dir, lockFile))
+	if err != nil {
+		return fmt.Errorf("cannot lock data directory %s: %w", dir, err)
+	}
+	if err := refuseData(dir); err != nil { // another process may have filled it before the lock
+		lock.Close()
+		return err
+	}
+	t := &Target{dir: dir, created: map[string]bool{}}
+	err = t.fill(write)
+	if err != nil && t.clear() == nil {
+		os.Remove(filepath.Join(dir, FormatFile))
+	}
+	lock.Close()
+	if err != nil {
+		os.Remove(filepath.Join(dir, lockFile))
+	}
+	if err != nil && absent {
+		os.Remove(dir)
+	}
+	return err
+}
+
+func refuseData(dir string) error {
+	used, err := HoldsData(dir)
+	if used {
+		return fmt.Errorf("data directory %s is not empty and was not changed; restore into a new or empty directory", dir)
+	}
+	return err
+}
+
+func (t *Target) fill(write func(*Target) error) error {
+	// An interrupted restore may have left these, and files of two backups must never mix.
+	for _, name := range []string{"journal", "streams", "definitions.json", "losses.json", "losses.seen", OwnerFile, RestoredFile} {
+		t.created[name] = true
+	}
+	if err := t.clear(); err != nil {
+		return err
+	}
+	marker := filepath.Join(t.dir, FormatFile)
 	if err := vfs.WriteFile(vfs.OS{}, marker, []byte(unfinished)); err != nil {
 		return err
 	}
-	var format []byte
+	if err := write(t); err != nil {
+		return err
+	}
+	now := fmt.Appendln(nil, time.Now().UnixMilli())
+	if err := vfs.WriteFile(vfs.OS{}, filepath.Join(t.dir, RestoredFile), now); err != nil {
+		return err
+	}
+	if err := (vfs.OS{}).Rename(filepath.Join(t.dir, stagedFormatFile), marker); err != nil {
+		return err
+	}
+	return vfs.OS{}.SyncDir(t.dir)
+}
+
+// Restore extracts an archive into dir; see Fill.
+func Restore(r io.Reader, dir string) error {
 	buffer := make([]byte, 256<<10)
-	err = read(r, func(name string, content io.Reader) (err error) {
-		top, _, _ := strings.Cut(name, "/")
-		switch top {
-		case formatFile:
-			format, err = io.ReadAll(io.LimitReader(content, 64<<10))
-			return err
-		case "lost+found":
-			return fmt.Errorf("%w: unexpected entry %q", ErrInvalid, name)
-		}
-		created[top], name = true, filepath.Join(dir, name)
-		if err := (vfs.OS{}).MakeDir(filepath.Dir(name)); err != nil {
-			return err
-		}
-		return vfs.WriteFileFrom(vfs.OS{}, name, func(w io.Writer) error {
-			_, err := io.CopyBuffer(w, content, buffer)
-			return err
+	return Fill(dir, func(t *Target) error {
+		return read(r, func(name string, content io.Reader) error {
+			copyTo := func(w io.Writer) error {
+				_, err := io.CopyBuffer(w, content, buffer)
+				return err
+			}
+			if name == OwnerFile { // a cluster's archive has all replicated files
+				return copyTo(io.Discard)
+			}
+			path, err := t.Path(name)
+			if err != nil {
+				return err
+			}
+			return vfs.WriteFileFrom(vfs.OS{}, path, copyTo)
 		})
 	})
-	if err != nil {
-		return err
-	}
-	created[RestoredFile] = true
-	err = vfs.WriteFile(vfs.OS{}, filepath.Join(dir, RestoredFile), fmt.Appendln(nil, time.Now().UnixMilli()))
-	if err != nil {
-		return err
-	}
-	return vfs.WriteFile(vfs.OS{}, marker, format)
 }

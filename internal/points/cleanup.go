@@ -1,0 +1,224 @@
+package points
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/firemq/firemq/internal/bucket"
+)
+
+const (
+	cleanupInterval = time.Hour
+	// cleanupDelay follows a session's first point. If the directory is a clone, the original has
+	// noticed that point by then, and has written a foreign one.
+	cleanupDelay = 10 * pollInterval
+	// forgetAfter is how long a writer without objects stays known, in case its last request arrives late.
+	forgetAfter = 7 * 24 * time.Hour
+)
+
+// untilCleanup uses the time of the previous cleanup, so that frequent restarts do not prevent one.
+func (s *session) untilCleanup() time.Duration {
+	s.claiming.Lock()
+	defer s.claiming.Unlock()
+	return cleanupInterval - time.Duration(s.now()-s.owner.Cleaned)*time.Millisecond
+}
+
+// cleanup removes what is no longer needed, merges small extents, and starts a new chain.
+func (s *session) cleanup(ctx context.Context) error {
+	defer s.uploaded.requestBase()
+	sequence, err := s.claim(func(o *ownership) { o.Cleaned = o.Sequence })
+	if err != nil {
+		return err
+	}
+	err = s.collect(ctx, sequence)
+	return cmp.Or(err, s.mergeExtents(ctx, sequence))
+}
+
+// survey lists the whole prefix, and updates the status. The points come first, so that the listing
+// has all their objects.
+func (s *session) survey(ctx context.Context) (*History, objectListing, error) {
+	s.mu.Lock()
+	before := len(s.points)
+	s.mu.Unlock()
+	h, err := List(ctx, s.Store)
+	if err != nil {
+		return nil, nil, err
+	}
+	s.setRival(s.known().foreignWriter(h))
+	s.mu.Lock()
+	later := s.points[min(before, len(s.points)):]
+	s.points = slices.Concat(h.Points, slices.DeleteFunc(later, h.isRestorable))
+	s.mu.Unlock()
+	objects, err := s.checkObjects(ctx, h)
+	return h, objects, err
+}
+
+// collect deletes expired points and unused objects. The objects of an expired point remain until the
+// next call, so a restore that has begun has an hour to finish.
+func (s *session) collect(ctx context.Context, now int64) error {
+	horizon := now - s.Keep.Milliseconds()
+	// In this order, an object of a running attempt is in files or is newer than oldest.
+	oldest := min(horizon, s.attempt.Load())
+	files, _ := s.uploaded.snapshot()
+	h, objects, err := s.survey(ctx)
+	if err != nil {
+		return err
+	}
+	use := &usage{objects: objects, used: map[string]bool{}, lost: map[string]bool{}}
+	use.add(files)
+	unreadable := use.addBases(ctx, h)
+	if unreadable != nil && !isUnusable(unreadable) {
+		return unreadable
+	}
+	s.mu.Lock()
+	s.missing = len(use.lost) + len(h.incomplete())
+	s.mu.Unlock()
+	if s.hasRival() {
+		return nil
+	}
+	// The listings may have taken long, and this also stops a leader that was deposed meanwhile.
+	_, err = s.claim(func(o *ownership) { forgetWriters(o.Known, h, objects, horizon) })
+	if err != nil {
+		return err
+	}
+	expired := h.expired(horizon)
+	if err := s.deletePoints(ctx, h, expired); err != nil {
+		return err
+	}
+	if unreadable != nil {
+		return fmt.Errorf("no data objects are removed until an unreadable restore point has expired: %w", unreadable)
+	}
+	unused := use.unused(h, s.known(), oldest)
+	if err := s.deleteAll(ctx, unused); err != nil {
+		return err
+	}
+	if len(expired)+len(unused) > 0 {
+		s.Log.Info("expired restore points removed", "points", len(expired), "objects", len(unused))
+	}
+	return nil
+}
+
+// expired returns the points that a restore to the horizon or later does not need. A chain expires as
+// a whole.
+func (h *History) expired(horizon int64) (ids []ID) {
+	var firstKept int64 // the last base up to the horizon
+	for _, id := range h.Points {
+		if id.Index == 0 && id.Sequence <= horizon {
+			firstKept = id.Sequence
+		}
+	}
+	ends := map[chainID]int64{}
+	for _, id := range h.all {
+		ends[id.chain()] = id.Sequence
+	}
+	for _, id := range h.all {
+		if ends[id.chain()] < firstKept {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// deletePoints begins with the bases, oldest first. No listing then shows a gap that looks like damage.
+func (s *session) deletePoints(ctx context.Context, h *History, ids []ID) error {
+	var others []bucket.Object
+	for _, id := range ids {
+		if id.Index > 0 {
+			others = append(others, h.listed[id.key()])
+			continue
+		}
+		if err := s.delete(ctx, h.listed[id.key()]); err != nil {
+			return err
+		}
+		s.mu.Lock()
+		s.points = slices.DeleteFunc(s.points, func(other ID) bool { return other.chain() == id.chain() })
+		s.mu.Unlock()
+	}
+	return s.deleteAll(ctx, others)
+}
+
+func (s *session) deleteAll(ctx context.Context, objects []bucket.Object) error {
+	return inParallel(cleanupWorkers, len(objects), func(i int) error { return s.delete(ctx, objects[i]) })
+}
+
+func (s *session) delete(ctx context.Context, o bucket.Object) error {
+	if s.hasRival() { // a poll can find one at any time
+		return fmt.Errorf("%s was not deleted, because another broker writes to the same prefix", o.Key)
+	}
+	if err := s.Store.Delete(ctx, o.Key); err != nil {
+		return err
+	}
+	s.stored.Add(-o.Size)
+	return nil
+}
+
+// forgetWriters bounds the owner file.
+func forgetWriters(known claims, h *History, objects objectListing, horizon int64) {
+	present := map[string]bool{}
+	for _, id := range h.all {
+		present[id.Writer] = true
+	}
+	for key := range objects {
+		id, _ := parseObjectID(key)
+		present[id.writer] = true
+	}
+	maps.DeleteFunc(known, func(writer string, last int64) bool {
+		return !present[writer] && last < horizon-forgetAfter.Milliseconds()
+	})
+}
+
+// usage collects the objects that points refer to.
+type usage struct {
+	objects    objectListing
+	used, lost map[string]bool // by key
+}
+
+func (u *usage) add(files fileSet) {
+	for _, f := range files {
+		for _, e := range f.Extents {
+			u.used[e.Object] = true
+			if u.objects.lacks(e) {
+				u.lost[e.Object] = true
+			}
+		}
+	}
+}
+
+// addBases also reads archived bases, whose error keeps their objects.
+func (u *usage) addBases(ctx context.Context, h *History) error {
+	for _, id := range h.all {
+		if id.Index > 0 {
+			continue
+		}
+		p, err := h.load(ctx, id)
+		if err != nil {
+			return err
+		}
+		u.add(p.files)
+	}
+	return nil
+}
+
+// unused returns the objects before a sequence that no point can need. It need not read the points
+// after a base, because their other objects have sequences within their chain.
+func (u *usage) unused(h *History, known claims, before int64) (objects []bucket.Object) {
+	chains := map[string][]ID{} // the last point of each, by writer
+	for id, chain := range h.chains {
+		chains[id.writer] = append(chains[id.writer], chain[len(chain)-1])
+	}
+	for key, o := range u.objects {
+		id, _ := parseObjectID(key)
+		_, own := known[id.writer] // another broker may be in its first upload
+		inChain := slices.ContainsFunc(chains[id.writer], func(last ID) bool {
+			return last.Base <= id.sequence && id.sequence <= last.Sequence
+		})
+		if own && id.sequence < before && !inChain && !u.used[key] {
+			objects = append(objects, o)
+		}
+	}
+	return objects
+}

@@ -1,0 +1,91 @@
+package points
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/firemq/firemq/internal/backup"
+	"github.com/firemq/firemq/internal/dataformat"
+	"github.com/firemq/firemq/internal/vfs"
+)
+
+// RestoreOptions configure History.Restore.
+type RestoreOptions struct {
+	// TakeOver makes the directory the owner of the prefix. Without it, a restore only reads.
+	TakeOver bool
+	Progress Progress
+}
+
+// Restore creates a data directory from a point; see backup.Fill.
+func (h *History) Restore(ctx context.Context, p *Point, dir string, o RestoreOptions) error {
+	return backup.Fill(dir, func(t *backup.Target) error {
+		if err := vfs.CheckSpace(vfs.OS{}, dir, p.Size()); err != nil {
+			return fmt.Errorf("%w; restore to a larger volume", err)
+		}
+		err := h.checkDataFormat(ctx, p)
+		if err == nil {
+			err = h.Download(ctx, p, vfs.OS{}, t.Path, o.Progress)
+		}
+		if isUnusable(err) {
+			return fmt.Errorf("%w; %s", err, chooseAnother)
+		}
+		if err != nil {
+			return err
+		}
+		if !o.TakeOver {
+			return nil
+		}
+		path, err := t.Path(backup.OwnerFile)
+		if err != nil {
+			return err
+		}
+		return h.takeOver(ctx, p, vfs.OS{}, path)
+	})
+}
+
+// checkDataFormat refuses a point that this release could download but not open.
+func (h *History) checkDataFormat(ctx context.Context, p *Point) error {
+	var content []byte
+	whole := part{p.files[backup.FormatFile].Extents[0], backup.FormatFile}
+	err := fetch(ctx, h.store, []part{whole}, func(_ part, r io.Reader) (err error) {
+		content, err = io.ReadAll(r)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	var node struct{ Format int }
+	if err := json.Unmarshal(content, &node); err != nil {
+		return fmt.Errorf("%w: its %s is malformed", errInvalid, backup.FormatFile)
+	}
+	if node.Format > dataformat.Current {
+		return fmt.Errorf("the data has format %d, and this release reads up to %d; use the release that wrote it", node.Format, dataformat.Current)
+	}
+	return nil
+}
+
+// takeOver repeats p as the newest point. That point is foreign to the previous owner, which then
+// deletes nothing, and the directory's first writer continues from it.
+func (h *History) takeOver(ctx context.Context, p *Point, fsys vfs.FS, ownerFile string) error {
+	objects, err := listObjects(ctx, h.store)
+	if err != nil {
+		return err
+	}
+	current, err := List(ctx, h.store) // the download may have taken hours
+	if err != nil {
+		return err
+	}
+	owner := ownership{Known: claims{}}
+	owner.takeOver(current, objects)
+	owner.Sequence++
+	id := ID{Sequence: owner.Sequence, Base: owner.Sequence, Writer: newWriterID(), Time: pointTime(time.Now())}
+	owner.Known.add(id.Writer, id.Sequence)
+	if err := owner.save(fsys, ownerFile); err != nil {
+		return err
+	}
+	_, err = putPoint(ctx, h.store, id, owner.Known, fileSet{}.changesTo(p.files))
+	return err
+}

@@ -1,0 +1,277 @@
+package points
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/firemq/firemq/internal/procs"
+)
+
+const (
+	// pollInterval is how soon a writer notices another one.
+	pollInterval = time.Minute
+	// maxChainAge bounds the points that a restore reads. Normally, each cleanup starts a chain earlier.
+	maxChainAge = cleanupInterval + 5*time.Minute
+)
+
+// session is the work of one writer ID, from its first contact with the bucket on. One goroutine calls
+// poll and writePoint. Another one may call cleanup meanwhile.
+type session struct {
+	*Options
+	writer   string
+	guest    bool      // it found foreign points, and does nothing else
+	opened   time.Time // monotonic
+	origin   int64     // the sequence at that time
+	uploaded *uploaded
+	hashing  chan struct{} // see local
+
+	pending, stored atomic.Int64 // bytes
+	attempt         atomic.Int64 // no later upload for a point has a lower sequence
+
+	// Owned by the goroutine that writes points.
+	last      ID      // the newest point that the bucket has acknowledged
+	published fileSet // its files
+	revision  uint64  // of the source, when the bucket last had everything
+	polled    time.Time
+	pollFrom  int64 // the sequence from which on the next poll lists points
+
+	claiming sync.Mutex // held while the owner file is written
+	owner    ownership  // guarded by claiming
+
+	mu      sync.Mutex // never held during I/O
+	points  []ID       // the restorable ones
+	rival   string     // the writer of a foreign point, or ""
+	missing int        // objects that points need
+}
+
+// openSession decides whether the directory owns the prefix. It changes neither of them.
+func openSession(ctx context.Context, o *Options, takeOver bool) (*session, error) {
+	owner, err := readOwnership(o.FS, o.OwnerFile)
+	if errors.Is(err, errDamagedOwnership) {
+		o.Log.Error("cannot tell which restore points belong to this broker", "file", o.OwnerFile, "error", err)
+	} else if err != nil {
+		return nil, err
+	}
+	h, err := List(ctx, o.Store)
+	if err != nil {
+		return nil, err
+	}
+	s := &session{
+		Options: o, writer: newWriterID(), opened: time.Now(), polled: time.Now(), points: h.Points,
+		uploaded: newUploaded(fileSet{}), hashing: make(chan struct{}, max(procs.Cores()/4, 1)),
+	}
+	rival := owner.Known.foreignWriter(h)
+	if rival != "" && !takeOver {
+		s.guest, s.rival = true, rival
+		return s, nil
+	}
+	if len(h.Points) > 0 {
+		previous, own := previousPoint(h, &owner)
+		if err := s.adopt(ctx, h, previous, !own || o.NoSync); err != nil {
+			return nil, err
+		}
+		s.pollFrom = previous.Base
+	}
+	objects, err := s.checkObjects(ctx, h)
+	if err != nil {
+		return nil, err
+	}
+	if rival != "" {
+		owner.takeOver(h, objects)
+	}
+	s.owner, s.origin = owner, owner.Sequence
+	return s, nil
+}
+
+// previousPoint returns the point that probably has most of the local bytes, and whether it is an
+// earlier state of this directory.
+func previousPoint(h *History, owner *ownership) (id ID, own bool) {
+	for _, id := range slices.Backward(h.Points) {
+		if owner.Known.cover(id) && id.Sequence > owner.Acquired {
+			return id, true
+		}
+	}
+	return h.Points[len(h.Points)-1], false
+}
+
+// checkObjects lists the data objects, and arranges to upload the lost ones again.
+func (s *session) checkObjects(ctx context.Context, h *History) (objectListing, error) {
+	files, _ := s.uploaded.snapshot() // first, because the listing may lack later uploads
+	objects, err := listObjects(ctx, s.Store)
+	if err != nil {
+		return nil, err
+	}
+	s.stored.Store(totalSize(objects) + totalSize(h.listed))
+	lost := map[string]bool{}
+	for _, f := range files {
+		for _, e := range f.Extents {
+			if objects.lacks(e) {
+				lost[e.Object] = true
+			}
+		}
+	}
+	s.uploaded.forget(lost)
+	if len(lost) > 0 {
+		s.Log.Error("objects are missing or archived, and are uploaded again; check the bucket's lifecycle rules", "objects", len(lost))
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.missing = len(lost)
+	return objects, nil
+}
+
+// now returns the current time as a sequence.
+func (s *session) now() int64 { return s.origin + time.Since(s.opened).Milliseconds() }
+
+// claim records a new sequence in the data directory. update may be nil.
+func (s *session) claim(update func(*ownership)) (int64, error) {
+	s.claiming.Lock()
+	defer s.claiming.Unlock()
+	s.owner.Sequence = max(s.owner.Sequence+1, s.now())
+	s.owner.Known.add(s.writer, s.owner.Sequence)
+	if update != nil {
+		update(&s.owner)
+	}
+	return s.owner.Sequence, s.owner.save(s.FS, s.OwnerFile)
+}
+
+func (s *session) known() claims {
+	s.claiming.Lock()
+	defer s.claiming.Unlock()
+	return maps.Clone(s.owner.Known)
+}
+
+// poll lists the recent points, to find another writer or the loss of the current chain.
+func (s *session) poll(ctx context.Context) error {
+	h, err := listFrom(ctx, s.Store, s.pollFrom)
+	if err != nil {
+		return err
+	}
+	if rival := s.known().foreignWriter(h); rival != "" {
+		s.setRival(rival)
+	}
+	if s.published != nil && !h.isRestorable(s.last) {
+		s.Log.Error("the newest restore point was deleted or archived; writing a new one")
+		s.uploaded.requestBase()
+		if _, _, err := s.survey(ctx); err != nil {
+			return err
+		}
+	}
+	s.polled = time.Now()
+	s.pollFrom = max(s.pollFrom, s.last.Base)
+	return nil
+}
+
+func (s *session) setRival(writer string) {
+	s.mu.Lock()
+	known := s.rival == writer
+	s.rival = writer
+	s.mu.Unlock()
+	if known || writer == "" {
+		return
+	}
+	s.Log.Error(`another broker writes to the same prefix, so no restore point is removed; stop it, and run "firemq ctl bucket take-over"`,
+		"writer", writer)
+	// An idle broker must write a point too, or its clone would never find a foreign one.
+	s.uploaded.requestBase()
+}
+
+func (s *session) hasRival() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.rival != ""
+}
+
+func (s *session) reportDamage(name string, offset int64) {
+	isNew := s.uploaded.setDamaged(name)
+	if isNew {
+		s.Log.Error("the backup found a damaged local file; check the disk", "file", name, "offset", offset)
+	}
+}
+
+// errOutdated ends an attempt during which a cleanup found lost objects.
+var errOutdated = errors.New("objects were lost during the upload")
+
+// writePoint returns nil when the newest point has everything that was committed before the call.
+func (s *session) writePoint(ctx context.Context, pin bool) error {
+	if s.now()-s.last.Base >= maxChainAge.Milliseconds() {
+		s.uploaded.requestBase()
+	}
+	revision := s.Source.Revision()
+	if revision == s.revision && !s.uploaded.needsBase() {
+		return nil
+	}
+	disk, err := s.capture(ctx)
+	if err != nil {
+		return err
+	}
+	defer disk.Release()
+	id := ID{Writer: s.writer, Time: pointTime(s.Now())}
+	if !pin {
+		disk.unpinSegments()
+	}
+	id.Sequence, err = s.sendGaps(disk)
+	if err != nil {
+		return err
+	}
+	if err := disk.AwaitCommit(ctx); err != nil {
+		return err
+	}
+	if err := s.publish(ctx, id); err != nil {
+		// The point may still arrive, and a chain must not have two successors of one point.
+		s.uploaded.requestBase()
+		return err
+	}
+	s.revision = revision
+	return nil
+}
+
+// sendGaps uploads the bytes that the bucket lacks, and returns the sequence that it has claimed.
+func (s *session) sendGaps(disk *local) (int64, error) {
+	u := newUpload(s, disk, s.uploaded.follow(disk.files))
+	done := make(chan struct{})
+	var limiter sync.WaitGroup
+	limiter.Go(func() { u.limitPins(done) })
+	defer limiter.Wait()
+	defer close(done)
+	sequence, err := s.claim(nil)
+	if err != nil {
+		return 0, err
+	}
+	s.attempt.Store(sequence)
+	return sequence, u.run(sequence)
+}
+
+func (s *session) publish(ctx context.Context, id ID) error {
+	files, base := s.uploaded.complete()
+	if files == nil {
+		return errOutdated
+	}
+	var previous fileSet
+	id.Base = id.Sequence
+	if !base {
+		previous = s.published
+		id.Base, id.Index = s.last.Base, s.last.Index+1
+	}
+	changes := previous.changesTo(files)
+	if len(changes) == 0 {
+		return nil
+	}
+	size, err := putPoint(ctx, s.Store, id, s.known(), changes)
+	if err != nil {
+		return err
+	}
+	s.last, s.published = id, files
+	s.stored.Add(size)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !slices.Contains(s.points, id) { // a cleanup may have listed it already
+		s.points = append(s.points, id)
+	}
+	return nil
+}

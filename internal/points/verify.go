@@ -1,0 +1,171 @@
+package points
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/firemq/firemq/internal/bucket"
+)
+
+// VerifyOptions configure History.Verify.
+type VerifyOptions struct {
+	Only     *Point // nil: all points
+	Quick    bool   // check the listing of the data objects, and download none
+	Progress Progress
+}
+
+// Report is the result of History.Verify.
+type Report struct {
+	Points, Objects int
+	Bytes           int64
+	Broken          []ID     // the points that cannot be restored, oldest first
+	Problems        []string // the causes, each once
+}
+
+// Verify checks that points can be restored. A failed request is an error, and never counts as damage.
+func (h *History) Verify(ctx context.Context, o VerifyOptions) (r Report, err error) {
+	if len(h.all) == 0 {
+		return r, ErrNoPoints
+	}
+	needed := map[part]bool{}
+	objects := map[string]bool{}
+	broken, err := h.walk(ctx, o.Only, func(p part) error {
+		needed[p] = true
+		objects[p.Object] = true
+		return nil
+	})
+	if err != nil {
+		return r, err
+	}
+	parts := slices.Collect(maps.Keys(needed))
+	r = Report{Points: 1, Objects: len(objects), Bytes: totalLength(parts)}
+	if o.Only == nil {
+		r.Points = len(h.Points) + len(h.incomplete())
+	}
+	damaged, err := h.findDamage(ctx, parts, o)
+	if err == nil && len(damaged) > 0 {
+		// Reading the points again takes less memory than keeping the files of each.
+		broken, err = h.walk(ctx, o.Only, func(p part) error { return damaged[p] })
+	}
+	if err != nil || len(broken) == 0 {
+		return r, err
+	}
+	current, err := List(ctx, h.store)
+	if err != nil {
+		return r, err
+	}
+	problems := map[string]bool{}
+	for id, causes := range broken {
+		expired := len(current.Points) > 0 && id.Sequence < current.Points[0].Sequence
+		if expired && o.Only == nil { // a running broker has removed it meanwhile
+			r.Points--
+			continue
+		}
+		r.Broken = append(r.Broken, id)
+		for _, cause := range causes {
+			problems[cause.Error()] = true
+		}
+	}
+	slices.SortFunc(r.Broken, compareIDs)
+	r.Problems = slices.Sorted(maps.Keys(problems))
+	return r, nil
+}
+
+// walk checks the parts of one point or of all. It returns the broken points, each with the causes
+// that the earlier points of its chain did not have.
+func (h *History) walk(ctx context.Context, only *Point, check func(part) error) (map[ID][]error, error) {
+	broken := map[ID][]error{}
+	firstDamaged := map[string]int{} // the index of the extent, by file
+	visit := func(id ID, d *document, _ fileSet) {
+		var causes []error
+		for _, c := range d.changes {
+			if firstDamaged[c.Name] >= c.Keep {
+				delete(firstDamaged, c.Name)
+			}
+			for i, e := range c.Extents {
+				err := check(part{e, c.Name})
+				if err == nil {
+					continue
+				}
+				causes = append(causes, err)
+				if _, earlier := firstDamaged[c.Name]; !earlier {
+					firstDamaged[c.Name] = c.Keep + i
+				}
+			}
+		}
+		if len(firstDamaged) > 0 {
+			broken[id] = causes
+		}
+	}
+	if only != nil {
+		visit(only.ID, &document{changes: fileSet{}.changesTo(only.files)}, nil)
+		return broken, nil
+	}
+	for _, id := range h.incomplete() {
+		broken[id] = []error{fmt.Errorf("a point of writer %s is missing or archived, and later ones need it", id.Writer)}
+	}
+	for _, chain := range h.chains {
+		clear(firstDamaged)
+		unread := chain
+		err := h.replay(ctx, chain, func(id ID, d *document, files fileSet) {
+			visit(id, d, files)
+			unread = unread[1:]
+		})
+		if err != nil && !isUnusable(err) {
+			return nil, err
+		}
+		for _, id := range unread {
+			broken[id] = []error{fmt.Errorf("the point of %s: %w", unread[0].shownTime(), err)}
+		}
+	}
+	return broken, nil
+}
+
+// findDamage returns the parts that cannot be downloaded intact.
+func (h *History) findDamage(ctx context.Context, parts []part, o VerifyOptions) (map[part]error, error) {
+	listing, err := listObjects(ctx, h.store)
+	if err != nil {
+		return nil, err
+	}
+	var mu sync.Mutex
+	damaged := map[part]error{}
+	var present []part
+	for _, p := range parts {
+		object, listed := listing[p.Object]
+		switch {
+		case !listed || object.Archived:
+			damaged[p] = fmt.Errorf("%s: %w", p.Object, bucket.ErrNotFound)
+		case listing.lacks(p.extent):
+			damaged[p] = fmt.Errorf("%s: %w: it is truncated", p.Object, bucket.ErrCorrupt)
+		case !o.Quick:
+			present = append(present, p)
+		}
+	}
+	discard := func(p part, content io.Reader) error { return copyAll(io.Discard, content, p.Length) }
+	groups := byObject(present)
+	advance := o.Progress.counter(totalLength(present))
+	err = inParallel(downloadWorkers, len(groups), func(i int) error {
+		defer advance(totalLength(groups[i]))
+		err := fetch(ctx, h.store, groups[i], discard)
+		if !isUnusable(err) {
+			return err
+		}
+		// A point that needs only the other parts of the object is intact.
+		for _, p := range groups[i] {
+			err := fetch(ctx, h.store, []part{p}, discard)
+			if isUnusable(err) {
+				mu.Lock()
+				damaged[p] = err
+				mu.Unlock()
+			} else if err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return damaged, err
+}

@@ -1,0 +1,303 @@
+package points
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/firemq/firemq/internal/backup"
+	"github.com/firemq/firemq/internal/bucket"
+	"github.com/firemq/firemq/internal/vfs"
+)
+
+// The pause after a failed attempt doubles between these limits. The lower one also lets the broker
+// free the segments that the attempt had pinned.
+const (
+	minRetryPause = time.Second
+	maxRetryPause = 10 * time.Second
+)
+
+// Options configure a Writer.
+type Options struct {
+	Store     bucket.Store
+	Source    backup.Source
+	FS        vfs.FS // of OwnerFile
+	OwnerFile string // a path
+
+	Interval, Keep time.Duration
+	NoSync         bool             // a power failure can replace committed bytes
+	DiskLow        func() bool      // reports whether pins could soon block publishers
+	Now            func() time.Time // the wall clock, which only names points
+	Log            *slog.Logger
+}
+
+// Writer writes the restore points of one broker in the background.
+type Writer struct {
+	o       Options
+	wake    chan struct{} // holds one token
+	cancel  context.CancelFunc
+	stopped <-chan struct{}
+	done    chan struct{}
+
+	// Owned by run.
+	stopCleanups func()        // nil until the session has a point
+	retryPause   time.Duration // 0 unless the last attempt failed
+	gone         string        // the file that the last attempt lost
+
+	mu         sync.Mutex // never held during I/O
+	session    *session   // nil until the bucket has been listed; only run changes it
+	next       *request   // nil if nobody waits for the next attempt
+	current    time.Time  // when the bucket last had everything
+	err        error
+	cleanupErr error
+}
+
+// request is shared by all callers that wait for the same attempt.
+type request struct {
+	takeOver bool
+	done     chan struct{}
+	err      error
+}
+
+// Start returns at once, without any I/O.
+func Start(o Options) *Writer {
+	ctx, cancel := context.WithCancel(context.Background())
+	w := &Writer{
+		o: o, wake: make(chan struct{}, 1), cancel: cancel, stopped: ctx.Done(), done: make(chan struct{}),
+		current: time.Now(),
+	}
+	go w.run(ctx)
+	return w
+}
+
+// Stop abandons all requests. The chan is closed when the Writer no longer uses its Source, which
+// can wait for the disk but not for the bucket.
+func (w *Writer) Stop() <-chan struct{} {
+	w.cancel()
+	return w.done
+}
+
+// Sync returns when a point has everything that was committed before the call, or an attempt has failed.
+func (w *Writer) Sync(ctx context.Context) error { return w.await(ctx, false) }
+
+// TakeOver makes this broker the owner of all points, and then writes one. It continues if ctx ends.
+func (w *Writer) TakeOver(ctx context.Context) error { return w.await(ctx, true) }
+
+var errStopped = errors.New("the broker is stopping or is no longer the cluster's leader; retry")
+
+func (w *Writer) await(ctx context.Context, takeOver bool) error {
+	w.mu.Lock()
+	if w.next == nil {
+		w.next = &request{done: make(chan struct{})}
+		select {
+		case w.wake <- struct{}{}:
+		default:
+		}
+	}
+	r := w.next
+	r.takeOver = r.takeOver || takeOver
+	w.mu.Unlock()
+	select {
+	case <-r.done:
+		return r.err
+	case <-w.stopped:
+		return errStopped
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (w *Writer) run(ctx context.Context) {
+	defer close(w.done)
+	defer w.endCleanups()
+	timer := time.NewTimer(0)
+	defer timer.Stop()
+	// Polls have their own timer, because the interval can be longer than cleanupDelay.
+	polls := time.NewTicker(pollInterval)
+	defer polls.Stop()
+	for ctx.Err() == nil {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C:
+		case <-w.wake:
+		case <-polls.C:
+			if w.pollFindsNothing(ctx) {
+				continue
+			}
+		}
+		timer.Reset(w.serve(ctx))
+	}
+}
+
+func (w *Writer) pollFindsNothing(ctx context.Context) bool {
+	s := w.session
+	if s == nil || s.guest || w.retryPause > 0 { // the next attempt lists the points anyway
+		return true
+	}
+	if err := s.poll(ctx); err != nil {
+		s.polled = time.Time{} // the attempt repeats it, and reports the error
+		return false
+	}
+	return !s.uploaded.needsBase()
+}
+
+// serve writes a point for the timer or a request, and returns the time until the next one.
+func (w *Writer) serve(ctx context.Context) time.Duration {
+	w.mu.Lock()
+	r := w.next
+	w.next = nil
+	w.mu.Unlock()
+	began := time.Now()
+	err := w.attempt(ctx, r != nil && r.takeOver)
+	for w.shouldRepeat(err) {
+		select {
+		case <-ctx.Done():
+		case <-time.After(minRetryPause):
+		}
+		began = time.Now()
+		err = w.attempt(ctx, false)
+	}
+	if ctx.Err() != nil {
+		return 0
+	}
+	pause := w.record(began, err)
+	if r != nil {
+		r.err = err
+		close(r.done)
+	}
+	return pause
+}
+
+// ErrGuest reports that the prefix belongs to another broker.
+var ErrGuest = errors.New("this broker writes no backup, because the prefix has the restore points of another broker")
+
+const guestFix = `use another prefix, or stop that broker and run "firemq ctl bucket take-over"`
+
+func (w *Writer) attempt(ctx context.Context, takeOver bool) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if w.session == nil || w.session.guest || takeOver {
+		if err := w.open(ctx, takeOver); err != nil {
+			return err
+		}
+	}
+	s := w.session
+	if s.guest {
+		return fmt.Errorf("%w (writer %s); %s", ErrGuest, s.rival, guestFix)
+	}
+	// After a long outage or pause, another owner may have removed what the next point would refer to.
+	if time.Since(s.polled) > 2*pollInterval {
+		if err := s.poll(ctx); err != nil {
+			return err
+		}
+	}
+	// While the bucket fails, one attempt after the other would otherwise keep segments pinned.
+	if err := s.writePoint(ctx, w.retryPause == 0); err != nil {
+		return err
+	}
+	if w.stopCleanups == nil {
+		w.o.Log.Info("continuous backup is running", "writer", s.writer)
+		w.startCleanups(ctx, s)
+	}
+	return nil
+}
+
+func (w *Writer) open(ctx context.Context, takeOver bool) error {
+	w.endCleanups()
+	s, err := openSession(ctx, &w.o, takeOver)
+	if err != nil {
+		return err
+	}
+	if s.guest && w.session == nil {
+		w.o.Log.Error(ErrGuest.Error()+"; "+guestFix, "writer", s.rival)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.session = s
+	w.cleanupErr = nil
+	return nil
+}
+
+// shouldRepeat reports whether an attempt was only too slow. A file that two captures in a row list
+// but cannot read was not removed by the broker, and is an error.
+func (w *Writer) shouldRepeat(err error) bool {
+	before := w.gone
+	w.gone = ""
+	if read, ok := errors.AsType[*readError](err); ok && errors.Is(err, backup.ErrGone) {
+		w.gone = read.name
+	}
+	if w.gone == "" || w.gone == before {
+		return errors.Is(err, errOutdated)
+	}
+	w.o.Log.Debug("a file was removed before its upload; starting a newer restore point", "file", w.gone)
+	w.retryPause = 0
+	return true
+}
+
+// record updates the status with the result of an attempt, and returns the time until the next one.
+func (w *Writer) record(began time.Time, err error) time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	failedBefore := w.err != nil
+	w.err = nil
+	switch {
+	case errors.Is(err, ErrGuest):
+		w.retryPause = 0
+		return pollInterval
+	case err != nil:
+		if !failedBefore {
+			w.o.Log.Error("cannot write a restore point; retrying", "error", err)
+		}
+		w.err = err
+		w.retryPause = min(max(2*w.retryPause, minRetryPause), maxRetryPause)
+		return w.retryPause
+	case failedBefore:
+		w.o.Log.Info("restore points are written again")
+	}
+	w.retryPause = 0
+	w.current = began
+	// The next upload probably takes as long, and should end an interval after this capture.
+	took := time.Since(began)
+	return max(w.o.Interval-2*took, w.o.Interval/2-took, min(w.o.Interval/2, minRetryPause))
+}
+
+// startCleanups runs them on their own goroutine, because one can take many intervals.
+func (w *Writer) startCleanups(ctx context.Context, s *session) {
+	ctx, cancel := context.WithCancel(ctx)
+	var running sync.WaitGroup
+	w.stopCleanups = func() {
+		cancel()
+		running.Wait()
+	}
+	running.Go(func() {
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(max(s.untilCleanup(), cleanupDelay)):
+			}
+			err := s.cleanup(ctx)
+			if ctx.Err() != nil {
+				return
+			}
+			if err != nil {
+				w.o.Log.Warn("cannot remove expired restore points; retrying in an hour", "error", err)
+			}
+			w.mu.Lock()
+			w.cleanupErr = err
+			w.mu.Unlock()
+		}
+	})
+}
+
+func (w *Writer) endCleanups() {
+	if w.stopCleanups != nil {
+		w.stopCleanups()
+		w.stopCleanups = nil
+	}
+}
