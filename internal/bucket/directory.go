@@ -71,7 +71,7 @@ func (d *directory) createTemp(dir string) (*os.File, error) {
 	defer d.mu.Unlock()
 	incomplete := filepath.Join(d.root, incompleteDir)
 	for _, dir := range []string{incomplete, dir} {
-		if err := makeDir(dir); err != nil {
+		if err := (vfs.OS{}).MakeDir(dir); err != nil {
 			return nil, err
 		}
 	}
@@ -86,21 +86,6 @@ func (d *directory) createTemp(dir string) (*os.File, error) {
 		}
 	}
 	return os.CreateTemp(incomplete, "")
-}
-
-// makeDir is os.MkdirAll with an fsync of each new entry.
-func makeDir(dir string) error {
-	parent := filepath.Dir(dir)
-	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) || parent == dir {
-		return err
-	}
-	if err := makeDir(parent); err != nil {
-		return err
-	}
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return err
-	}
-	return vfs.OS{}.SyncDir(parent)
 }
 
 func (d *directory) get(_ *attempt, key string, offset, length int64) (_ io.ReadCloser, err error) {

@@ -85,6 +85,9 @@ func (s *s3) explainResponse(action string, response *http.Response, document []
 	case strings.HasPrefix(reply.Code, "KMS.") || strings.Contains(reply.Message, "KMS") || strings.Contains(reply.Message, "kms:"):
 		return explain("the store cannot use the encryption key; check --bucket-kms-key, and allow kms:GenerateDataKey and kms:Decrypt")
 	case reply.Code == "AccessDenied":
+		if action == actionGet {
+			action += " and " + actionList // without which S3 hides that an object is missing
+		}
 		return explain("permission denied; allow %s on the bucket %s for these credentials", action, s.bucket)
 	case status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests:
 		return transient{explain(throttled)}
