@@ -67,6 +67,7 @@ const (
 var table = bySection(slices.Concat(
 	baseSettings, tlsSettings, exposureSettings, authSettings, oauthSettings, proxySettings,
 	streamSettings, kafkaSettings, mqttStompSettings, clusterSettings, networkSettings, httpSettings, ruleSettings,
+	bucketSettings, linkSettings,
 ))
 
 var baseSettings = []Setting{
@@ -433,6 +434,7 @@ func Review(from Sources) (*Config, error) {
 		c.warnOfWebSockets()
 		c.warnOfCertificateLogin()
 		c.warnOfBackends()
+		c.warnOfBucket()
 	}
 	return c, errors.Join(errs...)
 }
@@ -581,6 +583,9 @@ func (c *Config) combinations() (errs []error) {
 	}
 	if err := c.checkFormation(); err != nil {
 		errs = append(errs, err)
+	}
+	if err := c.Options.checkBucket(); err != nil {
+		errs = append(errs, fmt.Errorf("%s: %w", c.place(c.at("bucket")), err))
 	}
 	// The default message size is for large and small brokers.
 	if m, limit := c.at("max-message-size"), c.Options.MemoryLimit.Bytes; limit > 0 && int64(c.Options.MaxMessageSize) > limit && c.values[m].text != table[m].Default {

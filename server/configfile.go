@@ -250,6 +250,9 @@ func (s *Setting) redact(value string) string {
 	if s.Secret && value != "" {
 		return hidden
 	}
+	if s.Section == "bucket" && s.Arg == "url" && !strings.HasPrefix(value, "file:///") {
+		value = urlKeys.ReplaceAllString(value, "${1}xxxxx@")
+	}
 	if !strings.Contains(value, "://") {
 		return value
 	}
@@ -262,6 +265,8 @@ func (s *Setting) redact(value string) string {
 var (
 	urlPassword = regexp.MustCompile(`(://(?:[^:/@]*:)?).*@`)
 	urlQuery    = regexp.MustCompile(`(://[^?]*\?).+`)
+	// The user of a bucket is an access key, and an invalid endpoint may have no scheme.
+	urlKeys = regexp.MustCompile(`(?s)^(\w+://)?.*@`)
 )
 
 // origin names where a value comes from.

@@ -20,6 +20,12 @@ import (
 	"github.com/firemq/firemq/session/amqp"
 )
 
+var linkSettings = []Setting{{
+	Flag: "no-links", Section: "network", Key: "no_links", Default: "false", kind: boolean,
+	Help:  "start no shovels and no federation links, so that a restored copy does not move the messages of other brokers",
+	apply: field(func(c *Config) *bool { return &c.Options.NoLinks }, parseBool),
+}}
+
 // linkDialer connects shovels and federation links to the broker that stores them, and to others.
 type linkDialer struct {
 	s           *Server
@@ -29,6 +35,10 @@ type linkDialer struct {
 
 // startLinks runs the links of the current broker, which must accept clients.
 func (s *Server) startLinks() {
+	if s.opt.NoLinks {
+		s.log.Warn("shovels and federation links are disabled by --no-links; their definitions are kept")
+		return
+	}
 	d := &linkDialer{s: s, b: s.Broker()}
 	s.links.Start(&link.Host{
 		Broker: d.b, Dial: d.dial, MaxMessageSize: d.maxMessageSize, Static: s.opt.staticShovels,

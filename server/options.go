@@ -50,6 +50,7 @@ type Options struct {
 
 	NoQueueMetrics bool // serve no series that name an object
 	EventExchange  bool // publish to amq.rabbitmq.event in DefaultVHost
+	NoLinks        bool // start no shovel and no federation link, but keep their definitions
 
 	// Origins are the origins of web pages that may connect over WebSocket, "https://app.example.com",
 	// or "*" for all; nil: those of the host that they connect to.
@@ -58,6 +59,8 @@ type Options struct {
 	Data      string // data directory; not used with Ephemeral
 	Ephemeral bool   // keep everything in memory
 	NoSync    bool   // confirm after the write to the OS, without waiting for the disk
+	// Bucket configures continuous backup to object storage.
+	Bucket BucketOptions
 	// Import is a file or directory of definitions that the start loads before it listens; "": none. If anything in it is
 	// wrong the start fails and nothing is changed.
 	Import string

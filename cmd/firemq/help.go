@@ -17,7 +17,7 @@ var sectionTitles = map[string]string{
 	"metrics": "Metrics", "compat": "RabbitMQ compatibility", "tracing": "Tracing", "log": "Logging",
 	"auth": "Authentication", "ldap": "LDAP backend", "auth_http": "HTTP backend", "oauth": "OAuth 2",
 	"proxy": "Proxies", "stream": "Stream protocol", "kafka": "Kafka", "mqtt": "MQTT", "stomp": "STOMP", "cluster": "Cluster",
-	"network": "Network", "management": "Management API and UI", "queues": "Queues",
+	"network": "Network", "management": "Management API and UI", "queues": "Queues", "bucket": "Continuous backup",
 }
 
 // groupSettingFlags makes root's help list the broker's settings by section.

@@ -355,6 +355,12 @@ func writeBanner(w io.Writer, s broker, o server.Options, took time.Duration) {
 		}
 		line("Data", "%s (%s)", o.Data, text)
 	}
+	if o.Bucket.URL != "" { // a valid URL has no credentials
+		line("Bucket", "%s (a restore point every %s)", o.Bucket.URL, o.Bucket.Interval)
+	}
+	if o.NoLinks {
+		line("Links", "shovels and federation links are disabled")
+	}
 	columns.Flush()
 	b.WriteByte('\n')
 	io.WriteString(w, b.String())

@@ -181,7 +181,7 @@ var arrows = map[string][]string{
 	"mgmt/api":       {"internal/jsonobject"},
 	"tracing":        {"broker"},
 	"server": {
-		"internal/admission", "internal/listeners", "session/stream", "session/mqtt", "session/stomp", "session/kafka",
+		"internal/admission", "internal/bucket", "internal/listeners", "session/stream", "session/mqtt", "session/stomp", "session/kafka",
 		"server/internal/kafkarelay", "server/internal/link", "internal/linkdef", "broker/definitions", "internal/backup", "internal/cluster", "internal/cluster/replica", "internal/cluster/status", "internal/forwarded",
 		"internal/flow", "internal/jsonobject", "broker/auth", "internal/adminsock", "server/internal/rabbitconf",
 		"server/internal/oauth", "server/internal/proxied", "broker/policy",

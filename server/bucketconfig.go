@@ -1,0 +1,165 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/firemq/firemq/internal/bucket"
+)
+
+// BucketOptions configure continuous backup. Without a URL it is off, and the other fields are unused.
+type BucketOptions struct {
+	URL         string // s3://BUCKET/PREFIX or file:///PATH
+	Endpoint    string // of an S3-compatible store; "": Amazon S3
+	Region      string
+	CAFile      string
+	Credentials string // "static" or "role"; "": static
+	// Reload applies new values of the three keys.
+	AccessKey, SecretKey, SessionToken string
+	KMSKey                             string
+
+	Interval time.Duration // between restore points; 0: 10 seconds
+	Keep     time.Duration // how far back a restore can go; 0: 24 hours
+}
+
+// Store returns the settings of the object store's client.
+func (o BucketOptions) Store() bucket.Config {
+	return bucket.Config{
+		URL: o.URL, Endpoint: o.Endpoint, Region: o.Region, CAFile: o.CAFile, Credentials: o.Credentials,
+		AccessKey: o.AccessKey, SecretKey: o.SecretKey, SessionToken: o.SessionToken, KMSKey: o.KMSKey,
+	}
+}
+
+const (
+	minBucketInterval = 100 * time.Millisecond
+	maxBucketInterval = time.Hour
+	minBucketKeep     = time.Hour
+	maxBucketKeep     = 10 * 365 * 24 * time.Hour
+)
+
+var bucketSettings = []Setting{
+	{
+		Flag: "bucket", Section: "bucket", Key: "url", Default: "", Arg: "url", kind: text,
+		Help:  "back up continuously to s3://BUCKET/PREFIX or file:///PATH; leave empty to disable",
+		apply: field(func(c *Config) *string { return &c.Options.Bucket.URL }, parseText),
+	},
+	{
+		Flag: "bucket-interval", Section: "bucket", Key: "interval", Default: "10s", Arg: "duration", kind: duration,
+		Help:  "time between restore points, from 100ms to 1h",
+		apply: field(func(c *Config) *time.Duration { return &c.Options.Bucket.Interval }, durationWithin(minBucketInterval, maxBucketInterval)),
+	},
+	{
+		Flag: "bucket-keep", Section: "bucket", Key: "keep", Default: "24h", Arg: "duration", kind: duration,
+		Help:  "keep restore points for this much of the broker's running time, at least 1h",
+		apply: field(func(c *Config) *time.Duration { return &c.Options.Bucket.Keep }, durationWithin(minBucketKeep, maxBucketKeep)),
+	},
+	{
+		Flag: "bucket-endpoint", Section: "bucket", Key: "endpoint", Default: "", Arg: "url", kind: text,
+		Help:  "URL of an S3-compatible store, such as https://minio:9000; leave empty for Amazon S3",
+		apply: field(func(c *Config) *string { return &c.Options.Bucket.Endpoint }, parseText),
+	},
+	{
+		Flag: "bucket-region", Section: "bucket", Key: "region", Default: "", Arg: "name", kind: text,
+		Help:  "region of the bucket, such as eu-west-1; by default that of an AWS endpoint, or us-east-1",
+		apply: field(func(c *Config) *string { return &c.Options.Bucket.Region }, parseText),
+	},
+	{
+		Flag: "bucket-ca-file", Section: "bucket", Key: "ca_file", Default: "", Arg: "file", kind: text,
+		Help:  "PEM file with the CA certificates of the endpoint, in place of the system's",
+		apply: field(func(c *Config) *string { return &c.Options.Bucket.CAFile }, parseText),
+	},
+	{
+		Flag: "bucket-credentials", Section: "bucket", Key: "credentials", Default: "static", Arg: "source", kind: text,
+		Help:  "static for the access key and secret key, or role for IRSA, EKS Pod Identity or the instance role",
+		apply: field(func(c *Config) *string { return &c.Options.Bucket.Credentials }, choiceOf("static", "role")),
+	},
+	{
+		Flag: "bucket-access-key", Section: "bucket", Key: "access_key", Default: "", Arg: "key", kind: text, Secret: true, Live: true,
+		Help:  "access key ID",
+		apply: field(func(c *Config) *string { return &c.Options.Bucket.AccessKey }, parseText),
+	},
+	{
+		Flag: "bucket-secret-key", Section: "bucket", Key: "secret_key", Default: "", Arg: "key", kind: text, Secret: true, Live: true,
+		Help:  "secret access key",
+		apply: field(func(c *Config) *string { return &c.Options.Bucket.SecretKey }, parseText),
+	},
+	{
+		Flag: "bucket-session-token", Section: "bucket", Key: "session_token", Default: "", Arg: "token", kind: text, Secret: true, Live: true,
+		Help:  "session token of temporary keys",
+		apply: field(func(c *Config) *string { return &c.Options.Bucket.SessionToken }, parseText),
+	},
+	{
+		Flag: "bucket-kms-key", Section: "bucket", Key: "kms_key", Default: "", Arg: "id", kind: text,
+		Help:  "KMS key for server-side encryption; leave empty for the bucket's default encryption",
+		apply: field(func(c *Config) *string { return &c.Options.Bucket.KMSKey }, parseText),
+	},
+}
+
+// checkBucket rejects invalid settings of continuous backup. It makes no request.
+func (o *Options) checkBucket() error {
+	b := o.Bucket
+	switch {
+	case b.URL == "":
+		return nil // the endpoint and the keys may be exported for firemq restore
+	case o.Ephemeral:
+		return errors.New("continuous backup needs a data directory: remove --bucket, or --ephemeral and --dev")
+	case b.Interval != 0 && (b.Interval < minBucketInterval || b.Interval > maxBucketInterval):
+		return fmt.Errorf("--bucket-interval must be between %s and %s", minBucketInterval, maxBucketInterval)
+	case b.Keep != 0 && (b.Keep < minBucketKeep || b.Keep > maxBucketKeep):
+		return fmt.Errorf("--bucket-keep must be between %s and %s", minBucketKeep, maxBucketKeep)
+	}
+	err := b.Store().Validate()
+	if err != nil {
+		return err
+	}
+	if dir := b.directory(); dir != "" && overlapsData(dir, o.Data) {
+		return fmt.Errorf("the bucket %s and the data directory %s must not contain each other: "+
+			"set --bucket to a separate directory, preferably on another disk", dir, o.Data)
+	}
+	return nil
+}
+
+// directory returns the path of a file:// bucket, and otherwise "".
+func (o BucketOptions) directory() string {
+	u, err := url.Parse(o.URL)
+	if err != nil || u.Scheme != "file" {
+		return ""
+	}
+	if drive := strings.TrimPrefix(u.Path, "/"); filepath.VolumeName(drive) != "" {
+		return filepath.Clean(drive) // file:///C:/backup
+	}
+	return filepath.Clean(u.Path)
+}
+
+// overlapsData checks both directions, because cleanup removes files below the bucket's directory.
+// It follows no link in that directory's path: a hung mount must not delay the start.
+func overlapsData(dir, data string) bool {
+	contains := func(parent, child string) bool {
+		path, err := filepath.Rel(parent, child)
+		return err == nil && filepath.IsLocal(path)
+	}
+	// After an error a path is empty, and matches nothing.
+	data, _ = filepath.Abs(data)
+	target, _ := filepath.EvalSymlinks(data)
+	return contains(data, dir) || contains(dir, data) || contains(target, dir) || contains(dir, target)
+}
+
+func (c *Config) warnOfBucket() {
+	b := c.Options.Bucket
+	if b.directory() != "" && c.Options.Cluster.enabled() {
+		c.Warnings = append(c.Warnings, c.place(c.at("bucket"))+": every node must mount the same shared directory "+
+			"at this path, or each leader writes a separate backup")
+	}
+	for _, s := range bucketSettings {
+		i := c.at(s.Flag)
+		// Other commands read the remaining settings from the same environment.
+		forBroker := c.values[i].source == byFlag || s.kind == duration
+		if b.URL == "" && forBroker && c.values[i].text != s.Default {
+			c.Warnings = append(c.Warnings, c.place(i)+": continuous backup is off: also set --bucket")
+		}
+	}
+}
