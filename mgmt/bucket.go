@@ -2,6 +2,7 @@ package mgmt
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"time"
 
@@ -37,7 +38,13 @@ func (s *Server) bucketStatus() api.BucketStatus {
 	return s.opt.Bucket.Status()
 }
 
-func getBucket(r *request) error { return r.ok(r.s.bucketStatus()) }
+func getBucket(r *request) error {
+	body, err := json.Marshal(r.s.bucketStatus()) // jsonview cannot encode times
+	if err != nil {
+		return err
+	}
+	return r.send(fasthttp.StatusOK, body)
+}
 
 func syncBucket(r *request) error { return r.awaitBucket("sync", Bucket.Sync) }
 
@@ -56,18 +63,18 @@ func (r *request) awaitBucket(name string, operation func(Bucket, context.Contex
 	ctx, cancel := context.WithTimeout(r.s.ctx, time.Duration(seconds)*time.Second)
 	defer cancel()
 	err = operation(r.s.opt.Bucket, ctx)
-	status := r.s.bucketStatus()
 	if err == nil {
-		return r.ok(status)
+		return getBucket(r)
 	}
 	// Other requests are audited only on success, but this one can still take effect.
 	r.s.opt.Broker.Audit(r.user.Name, r.RemoteAddr(), "POST "+r.path, "completed", false)
+	status := r.s.bucketStatus()
 	switch {
 	case ctx.Err() != nil: // carryOut replaces this if the tenure has ended
 		return failed(fasthttp.StatusGatewayTimeout, "still_running", fmt.Sprintf(
 			"the %s is still running after %s, with %s left to upload; it continues, see firemq ctl bucket status",
 			name, count(seconds, "second", "seconds"), bytesText(uint64(status.PendingBytes))))
-	case status.State == api.BucketGuest:
+	case name == "sync" && status.State == api.BucketGuest:
 		return failed(fasthttp.StatusConflict, "not_writer", fmt.Sprintf("bucket %s failed: %v", name, err))
 	}
 	return failed(fasthttp.StatusBadGateway, "bucket_error", fmt.Sprintf("bucket %s failed: %v", name, err))

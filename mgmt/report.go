@@ -78,6 +78,7 @@ func (d *doctor) report(vhosts []string) api.Report {
 	d.journal()
 	d.diskUsage(vhosts)
 	d.dataDirectory()
+	d.bucket()
 	applied := make(map[*policy.Policy]bool)
 	for _, v := range vhosts {
 		d.queues(v, applied)

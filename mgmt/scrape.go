@@ -130,7 +130,7 @@ func (a *scrape) WriteTo(w io.Writer) (int64, error) {
 		ClusterName: s.clusterName(), ClusterID: s.clusterID(), Machine: s.machine(), Spans: o.Spans, Network: o.Network,
 		Gates:   s.gates,
 		Cluster: s.cluster(), Shovels: o.Shovels.Status(), FederationLinks: o.Shovels.FederationLinks(), MQTT: o.MQTT, Monitoring: o.Monitoring,
-		KafkaHub: s.kafkaHub(), GroupPositions: &s.groupPositions,
+		KafkaHub: s.kafkaHub(), GroupPositions: &s.groupPositions, Bucket: s.bucketStatus(),
 	}
 	return source.Write(w, a.g, a.packed)
 }

@@ -31,6 +31,7 @@ type ctl struct {
 	tls                    clientTLS
 	asJSON, dryRun         bool
 	maxLost                uint              // applies only if the flag is set; see guarded
+	brokerWait             time.Duration     // that a request asks the broker to wait; extends ctlTimeout
 	client                 *apiclient.Client // see connect
 	base                   *url.URL          // of client's broker
 	c                      *cobra.Command    // the verb; set before it runs
@@ -69,7 +70,7 @@ Use --json for machine-readable output.`,
 	})
 	root.AddCommand(slices.Concat(x.showVerbs(), x.topologyVerbs(), x.messageVerbs(), x.browseVerbs(), x.transferVerbs(), x.diagnoseVerbs(), x.userVerbs(), x.policyVerbs(), x.shovelVerbs(), x.federationVerbs(), x.brokerVerbs())...)
 	root.AddCommand(slices.Concat(x.superStreamVerbs(), x.kafkaVerbs(), x.mqttVerbs(), x.topicPermissionVerbs(), x.limitVerbs())...)
-	root.AddCommand(x.backupVerb(), x.acknowledgeLossesVerb(), x.inventoryVerb())
+	root.AddCommand(x.backupVerb(), x.bucketVerb(), x.acknowledgeLossesVerb(), x.inventoryVerb())
 	return root
 }
 
@@ -203,7 +204,7 @@ func (x *ctl) call(method, path string, body any, header ...string) ([]byte, err
 func (x *ctl) exchange(method, path string, body any, header ...string) ([]byte, http.Header, error) {
 	ctx, stop := interruptible(x.c.Context())
 	defer stop()
-	ctx, cancel := context.WithTimeout(ctx, ctlTimeout)
+	ctx, cancel := context.WithTimeout(ctx, ctlTimeout+x.brokerWait)
 	defer cancel()
 	client, err := x.connect()
 	if err != nil {

@@ -42,6 +42,7 @@ func (s *Source) writeMetrics(e *exposition, g *Registry) {
 		s.writeGlobal(e)
 		s.writeOwn(e)
 		s.writeReplication(e)
+		s.writeBucket(e)
 		s.writeShovels(e, g)
 		s.writeFederation(e, g)
 		s.writeMQTT(e)

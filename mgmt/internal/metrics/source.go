@@ -40,6 +40,7 @@ type Source struct {
 	Node, ClusterName, ClusterID string
 	Version, RabbitMQVersion     string
 	Cluster                      status.Cluster
+	Bucket                       api.BucketStatus
 	Shovels                      []api.Shovel
 	FederationLinks              []api.FederationLink
 	MQTT                         func() MQTTStats     // may be nil

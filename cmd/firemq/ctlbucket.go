@@ -1,0 +1,138 @@
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/firemq/firemq/mgmt/api"
+)
+
+const takeOverEffect = `This broker's data will become the newest restore point. The other broker's points will expire
+after %s, and data that only they hold is then lost. Stop the other broker first.
+To get its data instead, use firemq restore.`
+
+func (x *ctl) bucketVerb() *cobra.Command {
+	var yes bool
+	var timeout time.Duration
+	status := x.verb("status", "Show the state of continuous backup", func([]string) error {
+		return x.showBucket(x.readBucket())
+	})
+	sync := x.verb("sync", "Write a restore point with everything that is confirmed, and wait for it", func([]string) error {
+		return x.awaitBucket("sync", timeout)
+	})
+	takeOver := x.verb("take-over", "Make this broker the writer of a prefix that has another broker's restore points", func([]string) error {
+		if !yes {
+			err := x.confirmTakeOver()
+			if err != nil {
+				return err
+			}
+		}
+		return x.awaitBucket("take-over", timeout)
+	})
+	takeOver.Long = "Take-over ends the states guest and conflict.\n\n" + fmt.Sprintf(takeOverEffect, "--bucket-keep")
+	takeOver.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	for _, c := range []*cobra.Command{sync, takeOver} {
+		c.Flags().Var(newSeconds(&timeout, 10*time.Minute), "timeout", "fail after this time; the upload continues")
+	}
+	root := &cobra.Command{
+		Use: "bucket", Short: "Show or control continuous backup", Args: noArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			return usagef("specify status, sync or take-over: see %s --help", c.CommandPath())
+		},
+	}
+	root.AddCommand(status, sync, takeOver)
+	return root
+}
+
+func (x *ctl) readBucket() (api.BucketStatus, error) { return x.callBucket("GET", api.Path("bucket")) }
+
+func (x *ctl) callBucket(method, path string) (status api.BucketStatus, err error) {
+	body, err := x.call(method, path, nil)
+	if r, ok := errors.AsType[*refusal](err); ok && r.status == http.StatusNotFound {
+		return status, errors.New("this broker does not support continuous backup: upgrade it")
+	}
+	if err != nil {
+		return status, err
+	}
+	err = decodeResponse(body, &status)
+	return status, err
+}
+
+func (x *ctl) awaitBucket(operation string, timeout time.Duration) error {
+	if timeout < time.Second || timeout > 24*time.Hour {
+		return usagef("--timeout must be between 1s and 24h")
+	}
+	x.brokerWait = timeout
+	return x.showBucket(x.callBucket("POST", fmt.Sprintf("%s?timeout=%d", api.Path("bucket", operation), timeout/time.Second)))
+}
+
+func (x *ctl) confirmTakeOver() error {
+	b, err := x.readBucket()
+	if err != nil {
+		return err
+	}
+	if b.State == api.BucketOff {
+		return errors.New("continuous backup is off: start the broker with --bucket")
+	}
+	fmt.Fprintf(x.t.err, takeOverEffect+"\nTake over %s? [y/N] ", age(int64(b.KeepSeconds*1000)), printable(b.URL))
+	answer, _ := bufio.NewReader(x.t.in).ReadString('\n') // no answer declines
+	if !slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(answer))) {
+		return errors.New("nothing was changed: answer yes, or use --yes")
+	}
+	return nil
+}
+
+var bucketStates = map[string]string{
+	api.BucketStarting: "starting (the broker has not listed the bucket yet)",
+	api.BucketGuest:    "guest (NOT backed up, because the prefix has another broker's points; see firemq ctl diagnose)",
+	api.BucketConflict: "conflict (another broker writes to the prefix too; see firemq ctl diagnose)",
+}
+
+// showBucket takes the results of callBucket.
+func (x *ctl) showBucket(b api.BucketStatus, err error) error {
+	switch {
+	case err != nil:
+		return err
+	case x.asJSON:
+		return x.printJSON(b)
+	case b.State == api.BucketOff:
+		return x.say("continuous backup is off: start the broker with --bucket")
+	}
+	duration := func(seconds float64) string { return age(int64(seconds * 1000)) }
+	points, missing := "none", ""
+	if b.Points > 0 {
+		points = fmt.Sprintf("%d, from %s to %s", b.Points, b.OldestPoint.UTC().Format(time.RFC3339), b.NewestPoint.UTC().Format(time.RFC3339))
+	}
+	if b.MissingObjects > 0 {
+		missing = count(b.MissingObjects, "object") + "; see firemq bucket verify"
+	}
+	w := tabwriter.NewWriter(x.t.out, 0, 0, 2, ' ', 0)
+	for _, row := range [][2]string{
+		{"Bucket", b.URL},
+		{"State", cmp.Or(bucketStates[b.State], b.State)},
+		{"Writer", b.Writer},
+		{"Other writer", b.OtherWriter},
+		{"Schedule", fmt.Sprintf("every %s, kept for %s", duration(b.IntervalSeconds), duration(b.KeepSeconds))},
+		{"Points", points},
+		{"Age", duration(b.AgeSeconds)},
+		{"Size", fmt.Sprintf("%.1f MiB stored, %.1f MiB pending", float64(b.StoredBytes)/(1<<20), float64(b.PendingBytes)/(1<<20))},
+		{"Error", b.Error},
+		{"Cleanup error", b.CleanupError},
+		{"Missing", missing},
+		{"Damaged files", strings.Join(b.DamagedFiles, ", ")},
+	} {
+		if row[1] != "" {
+			fmt.Fprintf(w, "%s\t%s\n", row[0], printable(row[1]))
+		}
+	}
+	return w.Flush()
+}
