@@ -84,7 +84,7 @@ func testCallbacks(t *testing.T, s bucket.Store) {
 	}
 	must.Succeed(t, s.Put(ctx, "data/a", body))
 	must.Succeed(t, s.Get(ctx, "data/a", 0, body.Size, func(r io.Reader) error {
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute) // nor is a slow reader
 		_, err := io.Copy(io.Discard, r)
 		return err
 	}))

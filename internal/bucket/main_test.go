@@ -6,7 +6,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"io"
-	"log"
+	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -54,7 +54,7 @@ func run(t *testing.T, name string, test func(*testing.T, *fixture)) {
 			f.config = f.Config("mq")
 			f.handler = f.ServeHTTP
 			handle := func(w http.ResponseWriter, r *http.Request) { f.handler(w, r) }
-			server := &http.Server{Handler: http.HandlerFunc(handle), ErrorLog: log.New(io.Discard, "", 0)}
+			server := &http.Server{Handler: http.HandlerFunc(handle), ErrorLog: slog.NewLogLogger(slog.DiscardHandler, 0)}
 			go server.Serve(f)
 			t.Cleanup(func() {
 				server.Close()

@@ -296,6 +296,8 @@ var testArrows = map[string][]string{
 
 	"test/qualify":         {"internal/cluster/status", "sdk/go"},
 	"test/federationbench": {"frames/amqp", "internal/rawamqp"},
+
+	"internal/bucket": {"internal/bucket/buckettest"},
 }
 
 // homes says which packages may import a module of others. Most have one home, so that replacing
