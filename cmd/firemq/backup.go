@@ -99,31 +99,6 @@ func (x *ctl) download(w io.Writer) (size int64, err error) {
 	return meter.done, nil
 }
 
-func newRestore(t terminal) *cobra.Command {
-	var data string
-	c := &cobra.Command{
-		Use:   "restore FILE",
-		Short: "Restore a backup into an empty data directory",
-		Long: `Restore verifies an archive from "firemq ctl backup" and extracts it into a new or empty data
-directory. Run it as the user that runs the broker. With - it reads standard input.
-
-The result is a standalone directory. "firemq cluster init" converts it for a cluster.`,
-		Example: "  firemq restore backup.tar --data /var/lib/firemq",
-		Args:    argsBetween(1, 1),
-		RunE: func(c *cobra.Command, a []string) error {
-			if data == "" {
-				return usagef("--data is required: see %s --help", c.CommandPath())
-			}
-			if err := extract(c.Context(), t, a[0], data); err != nil {
-				return fmt.Errorf("%s was not restored: %w", a[0], err)
-			}
-			return reportRestored(t, data)
-		},
-	}
-	c.Flags().StringVar(&data, "data", "", "new or empty data `directory`")
-	return c
-}
-
 func extract(ctx context.Context, t terminal, name, data string) error {
 	source, total := t.in, int64(0)
 	if name != "-" {
@@ -181,18 +156,26 @@ func newMeter(ctx context.Context, t terminal, label string, source io.Reader, t
 
 func (m *meter) Read(p []byte) (int, error) {
 	n, err := m.source.Read(p)
-	m.done += int64(n)
-	if m.onRead(); m.now().After(m.due) {
-		line := fmt.Sprintf("%s: %d MiB", m.label, m.done>>20)
-		if m.total > 0 {
-			line += fmt.Sprintf(" of %d (%d%%)", m.total>>20, min(100, 100*m.done/m.total))
-		}
-		if m.start(); m.tty {
-			m.shown = true
-			fmt.Fprint(m.w, "\r\x1b[K", line)
-		} else {
-			fmt.Fprintln(m.w, line)
-		}
-	}
+	m.onRead()
+	m.update(m.done+int64(n), m.total)
 	return n, cmp.Or(err, m.ctx.Err())
+}
+
+// update also serves a meter without a source.
+func (m *meter) update(done, total int64) {
+	m.done, m.total = done, total
+	if !m.now().After(m.due) {
+		return
+	}
+	line := fmt.Sprintf("%s: %d MiB", m.label, done>>20)
+	if total > 0 {
+		line += fmt.Sprintf(" of %d (%d%%)", total>>20, min(100, 100*done/total))
+	}
+	m.start()
+	if m.tty {
+		m.shown = true
+		fmt.Fprint(m.w, "\r\x1b[K", line)
+	} else {
+		fmt.Fprintln(m.w, line)
+	}
 }

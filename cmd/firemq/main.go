@@ -120,7 +120,7 @@ func newRoot(t terminal) *cobra.Command {
 	root.SetErr(t.err)
 	root.SilenceErrors = true
 	root.SilenceUsage = true
-	root.AddCommand(newInit(t), newConfig(t), newPub(t), newSub(t), newCtl(t), newCluster(t), newBench(t), newDoctor(t), newRepair(t), newRestore(t), newMigrate(t), newHealth(t), newVersion(t))
+	root.AddCommand(newInit(t), newConfig(t), newPub(t), newSub(t), newCtl(t), newCluster(t), newBench(t), newDoctor(t), newRepair(t), newRestore(t), newBucket(t), newMigrate(t), newHealth(t), newVersion(t))
 	root.AddCommand(newTools(t)...)
 	root.InitDefaultCompletionCmd()
 	if c, _, err := root.Find([]string{"completion"}); err == nil {

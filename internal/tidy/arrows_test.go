@@ -196,7 +196,7 @@ var arrows = map[string][]string{
 	"bench/plot":    {},
 	"bench/paired":  {"frames/table", "internal/testca", "bench", "bench/plot", "internal/ports", "internal/procgroup", "frames/amqp", "internal/frames/mqtt"},
 	"bench/profile": {"bench", "server"},
-	"cmd/firemq":    {"broker/policy", "internal/apiclient", "internal/listeners", "cmd/firemq/internal/console", "cmd/firemq/internal/migrate", "internal/linkdef", "internal/backup", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/nodefiles", "cmd/firemq/internal/rabbitmqadmin", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
+	"cmd/firemq":    {"broker/policy", "internal/apiclient", "internal/listeners", "cmd/firemq/internal/console", "cmd/firemq/internal/migrate", "internal/linkdef", "internal/backup", "internal/bucket", "internal/points", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/nodefiles", "cmd/firemq/internal/rabbitmqadmin", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
 
 	"cmd/firemq/internal/console": {},
 	"cmd/firemq/internal/migrate": {
@@ -294,7 +294,7 @@ var testArrows = map[string][]string{
 	"broker/auth":                       {"internal/scramtest"},
 	"test/kafka":                        {"internal/frames/kafka/kafkatest", "internal/scramtest", "internal/cluster/status", "mgmt/api"},
 
-	"test/qualify":         {"internal/cluster/status", "sdk/go"},
+	"test/qualify":         {"internal/bucket/buckettest", "mgmt/api", "internal/cluster/status", "sdk/go"},
 	"test/federationbench": {"frames/amqp", "internal/rawamqp"},
 
 	"internal/bucket": {"internal/bucket/buckettest"},

@@ -1,0 +1,112 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/firemq/firemq/internal/backup"
+	"github.com/firemq/firemq/internal/bucket"
+	"github.com/firemq/firemq/internal/points"
+)
+
+type restoreCommand struct {
+	t                 terminal
+	data              string
+	choice            pointChoice
+	takeOver, ifEmpty bool
+}
+
+func newRestore(t terminal) *cobra.Command {
+	r := &restoreCommand{t: t}
+	c := &cobra.Command{
+		Use:   "restore FILE|URL",
+		Short: "Restore a backup into an empty data directory",
+		Long: `Restore verifies a backup and extracts it into a new or empty data directory. Run it as the user
+that runs the broker.
+
+FILE is an archive from "firemq ctl backup", or - for standard input. It takes only --data and
+--if-empty.
+
+URL is a continuous backup, as s3://BUCKET/PREFIX or file:///PATH. The bucket's settings come from
+the same flags, environment and configuration file as the broker's. Without --take-over, restore
+only reads the bucket.
+
+The result is a standalone directory. "firemq cluster init" converts it for a cluster.`,
+		Example: `  firemq restore backup.tar --data /var/lib/firemq
+  firemq restore s3://acme/mq --data /var/lib/firemq --take-over
+  firemq restore s3://acme/mq --data drill --at 2027-01-05T09:30:00Z`,
+		Args: argsBetween(1, 1),
+		RunE: func(c *cobra.Command, a []string) error { return r.run(c, a[0]) },
+	}
+	f := c.Flags()
+	f.Var(&settingFlag{kind: "directory"}, "data", "new or empty data `directory`")
+	r.choice.addFlags(f)
+	f.BoolVar(&r.takeOver, "take-over", false, "make the directory the bucket's owner, to replace a broker that is lost")
+	f.BoolVar(&r.ifEmpty, "if-empty", false, "succeed without a change if the directory has data, or the bucket has no restore points")
+	addBucketSettings(f)
+	return c
+}
+
+func (r *restoreCommand) run(c *cobra.Command, source string) (err error) {
+	r.data = c.Flag("data").Value.String()
+	if r.data == "" {
+		return usagef("--data is required: see %s --help", c.CommandPath())
+	}
+	c.Flags().Visit(func(f *pflag.Flag) {
+		if !bucket.IsURL(source) && f.Name != "data" && f.Name != "if-empty" {
+			err = usagef("--%s does not apply to an archive: remove it, or give a bucket as s3://BUCKET/PREFIX or file:///PATH", f.Name)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	if r.ifEmpty {
+		used, err := backup.HoldsData(r.data)
+		if err != nil {
+			return fmt.Errorf("cannot check whether %s is empty: %w", r.data, err)
+		}
+		if used {
+			_, err = fmt.Fprintf(r.t.out, "Nothing was restored: %s already has data.\n", r.data)
+			return err
+		}
+	}
+	if bucket.IsURL(source) {
+		return withHistory(c, r.t, []string{source}, r.fromBucket)
+	}
+	err = extract(c.Context(), r.t, source, r.data)
+	if err != nil {
+		return fmt.Errorf("%s was not restored: %w", source, err)
+	}
+	return reportRestored(r.t, r.data)
+}
+
+// fromBucket omits reportRestored, whose second pass over all data takes about as long as the
+// download. The broker verifies the records that it uploads, and Restore verifies each object.
+func (r *restoreCommand) fromBucket(ctx context.Context, url string, h *points.History) error {
+	p, err := h.Select(ctx, r.choice.at.Time, r.choice.writer)
+	if errors.Is(err, points.ErrNoPoints) && r.ifEmpty && !r.choice.given() {
+		_, err = fmt.Fprintf(r.t.out, "Nothing was restored: %s has no restore points, so this is a new installation.\n", url)
+		return err
+	}
+	if err == nil {
+		meter := newMeter(ctx, r.t, "Restoring", nil, 0)
+		err = h.Restore(ctx, p, r.data, points.RestoreOptions{TakeOver: r.takeOver, Progress: meter.update})
+		meter.end()
+	}
+	if err != nil {
+		return fmt.Errorf("%s was not restored: %w", url, err)
+	}
+	fmt.Fprintf(r.t.out, "Restored the point of %s (%s) to %s.\n", pointTime(p.ID.Time), mebibytes(p.Size()), r.data)
+	next := `The bucket was not changed. For a drill, start a broker with --no-links and without --bucket.
+To replace the original broker, start it with --bucket and run "firemq ctl bucket take-over".`
+	if r.takeOver {
+		next = `The directory now owns the bucket. Keep the original broker stopped, and start this one with --bucket.
+For a cluster, run "firemq cluster init" first.`
+	}
+	_, err = fmt.Fprintln(r.t.out, next)
+	return err
+}
