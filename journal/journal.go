@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/firemq/firemq/internal/pins"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -209,6 +210,7 @@ type Journal struct {
 	skipped  SegmentRange                   // unused numbers for copy segments; owned by the caller of BeginCopy
 
 	freeing sync.RWMutex // held by the keeper while it frees a segment, and read-locked by Pin
+	pinned  pins.Set     // paths; grows only while freeing is read-locked
 
 	extent   extentFile
 	readers  readerPool

@@ -45,12 +45,7 @@ func (j *Journal) keepOnce() {
 	j.keeping.Lock()
 	defer j.keeping.Unlock()
 	j.unlist()
-	for s := j.freeable(); s != nil && j.freeing.TryLock(); s = j.freeable() {
-		err := j.free(s)
-		if j.freeing.Unlock(); err != nil {
-			j.o.Log.Warn("free journal segment", "file", s.name, "err", err)
-			break
-		}
+	for j.freeNext() {
 	}
 	if err := j.prepare(); err != nil {
 		if !j.low.Load() {
@@ -63,6 +58,23 @@ func (j *Journal) keepOnce() {
 	if j.o.OnUsage != nil {
 		j.o.OnUsage()
 	}
+}
+
+// freeNext reports whether it has freed a segment.
+func (j *Journal) freeNext() bool {
+	if !j.freeing.TryLock() {
+		return false
+	}
+	defer j.freeing.Unlock()
+	s := j.freeable()
+	if s == nil {
+		return false
+	}
+	err := j.free(s)
+	if err != nil {
+		j.o.Log.Warn("free journal segment", "file", s.name, "err", err)
+	}
+	return err == nil
 }
 
 func (j *Journal) kickKeeper() {

@@ -17,6 +17,16 @@ func (j *Journal) Pin() (files func() []PinnedFile, release func()) {
 	}
 }
 
+// PinFile keeps one file of a running Pin after that has been released. Call unpin once.
+func (j *Journal) PinFile(name string) (unpin func()) {
+	path := j.path(name)
+	j.pinned.Add(path)
+	return func() {
+		j.pinned.Remove(path)
+		j.kickKeeper()
+	}
+}
+
 func (j *Journal) committedFiles() []PinnedFile {
 	j.extent.mu.Lock()
 	first := j.extent.first // may be ahead of the table, after a segment was freed in part

@@ -116,7 +116,7 @@ func (j *Journal) freeable() *segment {
 	}
 	for i, e := range entries {
 		s := e.s
-		if s.barrier == 0 || !j.isUnused(s) || i > 0 && !s.unlisted {
+		if s.barrier == 0 || !j.isUnused(s) || i > 0 && !s.unlisted || j.pinned.Has(s.name) {
 			continue
 		}
 		if i == 0 && j.nextOldest().incomplete { // the extent must begin with a file

@@ -134,6 +134,7 @@ func (m *member) lead(t *cluster.Term) error {
 		s.log.Warn("cannot take over auto-delete queues; clients must declare non-durable ones again", "error", err)
 	}
 	in.term = t
+	s.bucket.start(in, func() time.Time { return time.UnixMilli(m.Now() + 1) }) // Now rounds down
 	m.switchTo(in)
 	in.clients.open()
 	s.startLinks()

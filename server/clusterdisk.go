@@ -74,6 +74,7 @@ func (m *member) resources() status.Resources {
 		own.Admission.Sockets, own.Admission.MaxSockets = m.s.loop.Sockets(), m.s.sockets.clients
 	}
 	own.Compatibility = m.s.opt.Compatibility.String()
+	own.Bucket = m.s.opt.Bucket.URL
 	for _, c := range m.s.nodeCertificates() {
 		if end := c.NotAfter.Unix(); own.CertificateExpiry == 0 || end < own.CertificateExpiry {
 			own.CertificateStart, own.CertificateExpiry = c.NotBefore.Unix(), end

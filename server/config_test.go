@@ -72,7 +72,7 @@ var samples = map[string]struct {
 	"tracing-timeout":      {good: []sample{{"1500ms", ""}, {"5", ""}}, bad: []sample{{"0", "must be between"}, {"x", "expected seconds"}}},
 	"tracing-headers": {good: []sample{{"authorization=Bearer%20abc", ""}, {"a=1,b=2%2c3", ""}, {"", ""}},
 		bad: []sample{{"hunter 2", "expected headers"}, {"a b=c", "expected headers"}, {"= c d", "expected headers"}, {"a=%zz b", "expected headers"}, {"a=%0d%0ab: c", "expected headers"}}},
-	"log-level": {good: []sample{{"debug", ""}, {"warn,amqp=trace", ""}}, bad: []sample{{"loud", `"loud"`}, {"", "invalid log level"}, {"info,amqp=", "invalid log level"}, {"info,ampq=debug", `unknown log module "ampq": expected one of amqp, audit, broker, cluster, federation, fire, http, kafka, loop, mqtt, shovel, stomp, stream, tracing`}}},
+	"log-level": {good: []sample{{"debug", ""}, {"warn,amqp=trace", ""}}, bad: []sample{{"loud", `"loud"`}, {"", "invalid log level"}, {"info,amqp=", "invalid log level"}, {"info,ampq=debug", `unknown log module "ampq": expected one of amqp, audit, broker, bucket, cluster, federation, fire, http, kafka, loop, mqtt, shovel, stomp, stream, tracing`}}},
 
 	"node-name":      {good: []sample{{"a", ""}, {"firemq-0", ""}}, bad: []sample{{"a b", "invalid node name"}}},
 	"cluster-listen": {good: []sample{{"25673", ""}, {"127.0.0.1:25673", ""}}, bad: listenerSamples.bad},

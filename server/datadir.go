@@ -23,6 +23,11 @@ func (s *Server) open(ctx context.Context) error {
 	if err := s.opt.checkCluster(); err != nil {
 		return err
 	}
+	bucket, err := openContinuousBackup(s)
+	if err != nil {
+		return err
+	}
+	s.bucket = bucket
 	if err := s.convertFirstPod(); err != nil {
 		return err
 	}
@@ -42,7 +47,7 @@ func (s *Server) open(ctx context.Context) error {
 	if !s.opt.Cluster.enabled() {
 		return s.openStandalone(path)
 	}
-	err := s.openMember(ctx)
+	err = s.openMember(ctx)
 	if err == nil {
 		s.alarms.start(func(g flow.Grant) { s.Broker().Apply(g) })
 	}

@@ -4,7 +4,6 @@ import (
 	"math"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/journal"
 )
 
@@ -33,11 +32,10 @@ func divideFiles(limit uint64, loops int) socketBudget {
 	return socketBudget{clients: max(left-http, 1), http: http}
 }
 
-// forCluster also reserves descriptors for the Raft log and the peers. Forwarded clients need
-// none for their tunnels, which share one connection.
-func (b socketBudget) forCluster() socketBudget {
+// reserve takes descriptors for an optional part of the broker from those of the clients.
+func (b socketBudget) reserve(files int) socketBudget {
 	if b.clients > 0 {
-		b.clients = max(b.clients-cluster.MaxOpenFiles, 1)
+		b.clients = max(b.clients-files, 1)
 	}
 	return b
 }

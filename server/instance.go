@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/datadir"
 	"github.com/firemq/firemq/internal/cluster"
+	"github.com/firemq/firemq/internal/points"
 	"github.com/firemq/firemq/session/kafka"
 	"github.com/firemq/firemq/session/mqtt"
 )
@@ -24,6 +26,7 @@ type instance struct {
 	recovery Recovery
 
 	backingUp sync.Mutex
+	points    atomic.Pointer[points.Writer] // nil without a bucket, and until the instance serves
 
 	// Of a cluster leader.
 	term    *cluster.Term
@@ -132,5 +135,9 @@ func (in *instance) close() error {
 	in.mqtt.Close()
 	in.groups.Close()
 	in.broker.Hurry() // the saver must not wait for a full disk
+	if w := in.points.Load(); w != nil {
+		in.saver.quit() // a capture waits for a running save
+		w.Stop()
+	}
 	return errors.Join(in.saver.stop(), in.broker.Close())
 }

@@ -21,7 +21,7 @@ const moduleKey = "module"
 const auditModule = "audit"
 
 // modules are the parts of the broker that log under a name of their own; a filter may name them.
-var modules = []string{"amqp", auditModule, "broker", "cluster", "federation", "fire", "http", "kafka", "loop", "mqtt", "shovel", "stomp", "stream", "tracing"}
+var modules = []string{"amqp", auditModule, "broker", "bucket", "cluster", "federation", "fire", "http", "kafka", "loop", "mqtt", "shovel", "stomp", "stream", "tracing"}
 
 // LogLevels say from which level on something is logged: "info", or with filters for modules
 // "info,amqp=debug". Immutable.

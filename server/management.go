@@ -17,6 +17,9 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	if !s.opt.Ephemeral {
 		o.Backup = s.backup
 	}
+	if s.bucket != nil {
+		o.Bucket = s.bucket
+	}
 	if s.member != nil {
 		o.Cluster, o.Transfer, o.Provisional = s.member, s.member.Transfer, s.member.provisional
 		o.AwaitStop = s.member.AwaitStop

@@ -10,7 +10,9 @@ import (
 	"github.com/firemq/firemq/broker"
 	fmq1frames "github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/internal/admission"
+	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/internal/flow"
+	"github.com/firemq/firemq/internal/points"
 	"github.com/firemq/firemq/internal/procs"
 	"github.com/firemq/firemq/loop"
 	"github.com/firemq/firemq/mgmt"
@@ -93,7 +95,10 @@ func (s *Server) network() (n mgmt.Network) {
 func (s *Server) startLoops() error {
 	s.sockets = divideFiles(openFileLimit(), procs.Cores())
 	if s.member != nil {
-		s.sockets = s.sockets.forCluster()
+		s.sockets = s.sockets.reserve(cluster.MaxOpenFiles) // forwarded clients share one connection
+	}
+	if s.bucket != nil {
+		s.sockets = s.sockets.reserve(points.MaxOpenFiles)
 	}
 	// A backend whose connections are all in use must leave room for the logins of other users.
 	maxBusy := admission.DefaultMaxBusy

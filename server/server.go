@@ -53,6 +53,7 @@ type Server struct {
 	certs   *certificates     // nil: no TLS
 	sockets socketBudget
 	alarms  *alarms // nil before the broker is open
+	bucket  *continuousBackup
 
 	notPersistent string // the result of checkVolume; set before the listeners open
 
@@ -116,6 +117,7 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 	if s.member != nil {
 		s.member.start()
 	} else {
+		s.bucket.start(s.current.Load(), time.Now)
 		s.startLinks()
 	}
 	return s, nil
@@ -276,6 +278,9 @@ func (s *Server) Reload(o Options) {
 	s.limits.Store(s.limitsOf(&o))
 	s.loop.SetMaxConns(o.MaxConnections)
 	s.alarms.setLimits(o.MemoryLimit, o.DiskFreeLimit)
+	if s.bucket != nil {
+		s.bucket.client.SetKeys(o.Bucket.AccessKey, o.Bucket.SecretKey, o.Bucket.SessionToken)
+	}
 	s.configureBroker()
 }
 
@@ -402,6 +407,7 @@ func (s *Server) shutdown(ctx context.Context) error {
 		// Nothing is lost by it: what they were promised is written below.
 		s.log.Warn("shutdown timeout reached; remaining connections closed", "connections", left)
 	}
+	s.bucket.writeFinalPoint(ctx)
 	least := time.NewTimer(diskLeast)
 	defer least.Stop()
 	finished := make(chan error, 1)
@@ -443,6 +449,9 @@ func (s *Server) finish() error {
 	}
 	if in := s.current.Load(); in != nil {
 		errs = append(errs, in.close())
+	}
+	if s.bucket != nil {
+		s.bucket.client.Close()
 	}
 	s.closeBackends()
 	if s.lock != nil {

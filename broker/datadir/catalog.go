@@ -24,6 +24,7 @@ const (
 // definitions.json that looks like an old backup. If ctx ends while they are being encoded, both
 // files stay as they were. Calls must not overlap.
 func (d *Dir) Save(ctx context.Context, s *broker.Snapshot) error {
+	defer d.saves.Add(1)
 	s.Directory = d.id
 	return vfs.WriteFileFrom(d.FS, d.path(catalogFile), func(catalog io.Writer) error {
 		sum := sha256.New()

@@ -17,6 +17,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/definitions"
@@ -50,6 +51,8 @@ type Dir struct {
 	Notices []string // corrections to files; they name no vhost or queue
 
 	id string // tells this directory's definitions from those of another
+
+	saves atomic.Uint64 // calls of Save
 
 	upgrading sync.Mutex // held by UpgradeFormat
 	format    int        // in node.json; guarded by upgrading

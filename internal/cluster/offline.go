@@ -102,7 +102,7 @@ func Kept(dir string) (paths []string) {
 // standaloneFiles lists the files with a broker's state. Preallocated space is left out.
 func standaloneFiles(dir string) ([]string, error) {
 	names := []string{formatFile}
-	for _, name := range []string{"definitions.json", "restored"} {
+	for _, name := range optionalFiles {
 		if exists(dir, name) {
 			names = append(names, name)
 		}
@@ -123,9 +123,14 @@ func standaloneFiles(dir string) ([]string, error) {
 	return names, err
 }
 
-func removeStandalone(dir string) error {
-	return errors.Join(os.RemoveAll(filepath.Join(dir, "journal")), os.RemoveAll(filepath.Join(dir, "streams")),
-		os.RemoveAll(filepath.Join(dir, "definitions.json")), os.RemoveAll(filepath.Join(dir, "restored")))
+// optionalFiles are in the root of a standalone directory, and move with it into and out of a cluster.
+var optionalFiles = []string{"definitions.json", "restored", "bucket.json"}
+
+func removeStandalone(dir string) (err error) {
+	for _, name := range append([]string{"journal", "streams"}, optionalFiles...) {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, name)))
+	}
+	return err
 }
 
 func copyFrom(name string, w io.Writer) error {

@@ -188,9 +188,8 @@ func (u *usage) add(files fileSet) {
 	}
 }
 
-// addBases also reads archived bases, whose error keeps their objects.
 func (u *usage) addBases(ctx context.Context, h *History) error {
-	for _, id := range h.all {
+	for _, id := range h.Points {
 		if id.Index > 0 {
 			continue
 		}

@@ -54,7 +54,7 @@ func listFrom(ctx context.Context, store bucket.Store, sequence int64) (*History
 	slices.SortFunc(h.all, compareIDs)
 	for _, id := range h.all {
 		chain := h.chains[id.chain()]
-		if id.Index == int64(len(chain)) && !h.listed[id.key()].Archived {
+		if id.Index == int64(len(chain)) {
 			h.chains[id.chain()] = append(chain, id)
 			h.Points = append(h.Points, id)
 		}

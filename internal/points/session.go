@@ -156,7 +156,7 @@ func (s *session) poll(ctx context.Context) error {
 		s.setRival(rival)
 	}
 	if s.published != nil && !h.isRestorable(s.last) {
-		s.Log.Error("the newest restore point was deleted or archived; writing a new one")
+		s.Log.Error("the newest restore point was deleted; writing a new one")
 		s.uploaded.requestBase()
 		if _, _, err := s.survey(ctx); err != nil {
 			return err

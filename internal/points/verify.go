@@ -106,7 +106,7 @@ func (h *History) walk(ctx context.Context, only *Point, check func(part) error)
 		return broken, nil
 	}
 	for _, id := range h.incomplete() {
-		broken[id] = []error{fmt.Errorf("a point of writer %s is missing or archived, and later ones need it", id.Writer)}
+		broken[id] = []error{fmt.Errorf("a point of writer %s is missing, and later ones need it", id.Writer)}
 	}
 	for _, chain := range h.chains {
 		clear(firstDamaged)
@@ -137,9 +137,9 @@ func (h *History) findDamage(ctx context.Context, parts []part, o VerifyOptions)
 	for _, p := range parts {
 		object, listed := listing[p.Object]
 		switch {
-		case !listed || object.Archived:
+		case !listed || object.Archived && o.Quick: // an archived object is readable after a retrieval
 			damaged[p] = fmt.Errorf("%s: %w", p.Object, bucket.ErrNotFound)
-		case listing.lacks(p.extent):
+		case object.Size < p.Offset+p.Length:
 			damaged[p] = fmt.Errorf("%s: %w: it is truncated", p.Object, bucket.ErrCorrupt)
 		case !o.Quick:
 			present = append(present, p)

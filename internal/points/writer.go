@@ -73,11 +73,10 @@ func Start(o Options) *Writer {
 	return w
 }
 
-// Stop abandons all requests. The chan is closed when the Writer no longer uses its Source, which
-// can wait for the disk but not for the bucket.
-func (w *Writer) Stop() <-chan struct{} {
+// Stop abandons all requests. It can wait for the Source, but never for the bucket.
+func (w *Writer) Stop() {
 	w.cancel()
-	return w.done
+	<-w.done
 }
 
 // Sync returns when a point has everything that was committed before the call, or an attempt has failed.

@@ -24,6 +24,7 @@ var arrows = map[string][]string{
 	"internal/testca":     {},
 	"internal/dataformat": {},
 	"internal/phash2":     {},
+	"internal/pins":       {},
 
 	// RabbitMQ's command lines.
 	"cmd/firemq/internal/rabbitmqctl":   {"cmd/firemq/internal/console", "internal/cluster/status", "internal/jsonobject", "broker/auth", "internal/apiclient", "internal/listeners", "internal/misspelt", "internal/plugins", "mgmt/api", "server", "cmd/firemq/internal/nodefiles"},
@@ -61,7 +62,7 @@ var arrows = map[string][]string{
 	"internal/jsonobject":           {"frames/table"},
 	"broker/definitions":            {"internal/dataformat", "internal/linkdef", "broker", "internal/jsonobject", "mgmt/api", "broker/auth", "broker/policy", "broker/queue", "frames/table", "internal/vfs", "route"},
 	"route":                         {"internal/dedup", "frames/table", "internal/phash2", "internal/prefetch"},
-	"journal":                       {"internal/monotonic", "internal/vfs", "pool", "internal/prefetch", "internal/procs"},
+	"journal":                       {"internal/pins", "internal/monotonic", "internal/vfs", "pool", "internal/prefetch", "internal/procs"},
 	"internal/flow":                 {"internal/procs"},
 	"broker/dedup":                  {"frames/table", "internal/dedup"},
 	"broker/internal/uvarint":       {},
@@ -70,7 +71,7 @@ var arrows = map[string][]string{
 	"internal/frames/amqp10":        {"broker/message", "frames/table"},
 	"internal/frames/amqp10/filter": {"internal/frames/amqp10"},
 	"internal/frames/kafka":         {"internal/frames/chunk", "pool"},
-	"broker/internal/stream":        {"internal/dataformat", "broker/internal/uvarint", "internal/frames/chunk", "internal/frames/kafka", "internal/vfs", "pool"},
+	"broker/internal/stream":        {"internal/pins", "internal/dataformat", "broker/internal/uvarint", "internal/frames/chunk", "internal/frames/kafka", "internal/vfs", "pool"},
 	"broker/internal/readahead":     {"broker/message"},
 	"broker/internal/reclaim":       {"journal"},
 	"internal/iopace":               {},
@@ -182,6 +183,7 @@ var arrows = map[string][]string{
 	"tracing":        {"broker"},
 	"server": {
 		"internal/admission", "internal/bucket", "internal/listeners", "session/stream", "session/mqtt", "session/stomp", "session/kafka",
+		"internal/points", "mgmt/api",
 		"server/internal/kafkarelay", "server/internal/link", "internal/linkdef", "broker/definitions", "internal/backup", "internal/cluster", "internal/cluster/replica", "internal/cluster/status", "internal/forwarded",
 		"internal/flow", "internal/jsonobject", "broker/auth", "internal/adminsock", "server/internal/rabbitconf",
 		"server/internal/oauth", "server/internal/proxied", "broker/policy",
@@ -297,6 +299,10 @@ var testArrows = map[string][]string{
 	"test/qualify":         {"internal/bucket/buckettest", "mgmt/api", "internal/cluster/status", "sdk/go"},
 	"test/federationbench": {"frames/amqp", "internal/rawamqp"},
 
+	"internal/points": { // the simulation runs brokers
+		"broker", "broker/datadir", "broker/message", "frames/amqp", "frames/table", "internal/bucket/buckettest", "journal",
+	},
+
 	"internal/bucket": {"internal/bucket/buckettest"},
 }
 
@@ -312,7 +318,7 @@ var homes = map[string][]string{
 	"github.com/fasthttp/websocket":           {"loop", "internal/websocket"},
 	"github.com/tidwall/btree":                {"broker/internal/stats", "session/mqtt"},
 	"github.com/hanwen/go-fuse/v2":            {"bench/paired"},
-	"github.com/cespare/xxhash/v2":            {"internal/cluster/wal", "internal/dedup", "journal", "mgmt", "route", "session/amqp10", "session/kafka", "session/kafka/internal/kafkagroup"},
+	"github.com/cespare/xxhash/v2":            {"broker/datadir", "internal/cluster/wal", "internal/dedup", "journal", "mgmt", "route", "session/amqp10", "session/kafka", "session/kafka/internal/kafkagroup"},
 	"github.com/VictoriaMetrics/metrics":      {"mgmt/internal/metrics"},
 	"github.com/klauspost/compress":           {"internal/frames/chunk", "mgmt/internal/metrics", "internal/frames/kafka", "internal/frames/kafka/kafkatest"},
 	"github.com/HdrHistogram/hdrhistogram-go": {"bench", "bench/paired"},

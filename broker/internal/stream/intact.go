@@ -9,12 +9,28 @@ import (
 // FindIntact calls intact, in ascending order, for the chunks of a segment file whose checksums are
 // correct. name is without a directory. It finds nothing in other files.
 func FindIntact(name string, content io.Reader, intact func(from, to int64)) {
+	findIntactFrom(name, content, 0, intact)
+}
+
+// IntactUpTo returns where the intact chunks of a segment file end that begin at from.
+func IntactUpTo(name string, content *io.SectionReader, from int64) int64 {
+	end := from
+	findIntactFrom(name, io.NewSectionReader(content, from, content.Size()-from), from, func(from, to int64) {
+		if from == end {
+			end = to
+		}
+	})
+	return end
+}
+
+// findIntactFrom reads content, which begins at the file position pos.
+func findIntactFrom(name string, content io.Reader, pos int64, intact func(from, to int64)) {
 	_, s, ok := parseName(name)
 	if !ok {
 		return
 	}
 	r := bufio.NewReaderSize(content, readAhead)
-	for pos := int64(0); ; {
+	for {
 		b, err := r.Peek(headerSize)
 		if err != nil {
 			return
@@ -36,8 +52,16 @@ func FindIntact(name string, content io.Reader, intact func(from, to int64)) {
 }
 
 // hasChecksum consumes size bytes.
-func hasChecksum(r io.Reader, size, want uint32) bool {
-	sum := crc32.NewIEEE()
-	_, err := io.CopyN(sum, r, int64(size))
-	return err == nil && sum.Sum32() == want
+func hasChecksum(r *bufio.Reader, size, want uint32) bool {
+	var sum uint32
+	for size > 0 {
+		b, err := r.Peek(int(min(size, readAhead)))
+		r.Discard(len(b)) // b stays valid, because this reads nothing
+		if err != nil {
+			return false
+		}
+		sum = crc32.Update(sum, crc32.IEEETable, b)
+		size -= uint32(len(b))
+	}
+	return sum == want
 }

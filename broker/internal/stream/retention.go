@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"math"
+	"path/filepath"
 	"sync"
 )
 
@@ -167,9 +168,13 @@ func (l *Log) isExpired(i int, aged bool) bool {
 	return aged || trimmed || c.MaxBytes >= 0 && rest >= c.MaxBytes
 }
 
-// removeExpired syncs each removal, so that a crash leaves no gap in the series.
+// removeExpired syncs each removal, so that a crash leaves no gap in the series. For the same reason,
+// a pinned file also keeps the later ones until another Sweep.
 func (l *Log) removeExpired() error {
 	for o := &l.set.o; len(l.expired) > 0 && l.set.mayChangeFile(); l.expired = l.expired[1:] {
+		if l.set.pinned.Has(filepath.Base(l.expired[0])) {
+			return nil
+		}
 		if err := o.FS.Remove(l.expired[0]); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -202,4 +207,11 @@ func (s *Set) Pin() (files func() []File, release func()) {
 		}
 		return list
 	}, s.removing.RUnlock
+}
+
+// PinFile keeps one file of a running Pin after that has been released. Retention and compaction then
+// continue, and only the removal of the file waits. Call unpin once.
+func (s *Set) PinFile(name string) (unpin func()) {
+	s.pinned.Add(name)
+	return func() { s.pinned.Remove(name) }
 }

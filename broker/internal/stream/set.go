@@ -33,6 +33,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/dataformat"
+	"github.com/firemq/firemq/internal/pins"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -121,6 +122,7 @@ type Set struct {
 	filesAfterStop atomic.Int64 // see mayChangeFile
 
 	removing sync.RWMutex // read-locked by Pin
+	pinned   pins.Set     // names; grows only while removing is read-locked
 	sweeping sync.Mutex
 
 	recovery // until Start

@@ -182,22 +182,36 @@ func (s *Store) isPinned(id uint64) bool {
 
 // Pin returns the current files in any order, and keeps them on disk until release is called.
 func (s *Store) Pin() (files []File, release func()) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	files = make([]File, 0, len(s.byID))
-	ids := make([]uint64, 0, len(s.byID)) // the caller may change files
-	for id, f := range s.byID {
-		files, ids = append(files, *f), append(ids, id)
-		s.pins[id]++
+	files = s.PinEach()
+	ids := make([]uint64, len(files)) // the caller may change files
+	for i, f := range files {
+		ids[i] = f.ID
 	}
 	return files, sync.OnceFunc(func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
 		for _, id := range ids {
-			s.pins[id]--
-			if s.pins[id] == 0 {
-				delete(s.pins, id)
-			}
+			s.Unpin(id)
 		}
 	})
+}
+
+// PinEach is Pin for a caller that releases each file with Unpin.
+func (s *Store) PinEach() []File {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	files := make([]File, 0, len(s.byID))
+	for id, f := range s.byID {
+		files = append(files, *f)
+		s.pins[id]++
+	}
+	return files
+}
+
+// Unpin ends one pin of a file.
+func (s *Store) Unpin(id uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pins[id]--
+	if s.pins[id] == 0 {
+		delete(s.pins, id)
+	}
 }

@@ -46,6 +46,9 @@ func NewFS(store *Store, root string, commit Commit) *FS {
 	return &FS{OpSize: MaxOpSize, store: store, root: root, commit: commit, repairs: store.repairs.Load()}
 }
 
+// Store returns this node's copy of the files.
+func (r *FS) Store() *Store { return r.store }
+
 // ReadableFormat is the method that vfs.ReadableFormat calls.
 func (r *FS) ReadableFormat() int {
 	if r.Format == nil {

@@ -65,6 +65,20 @@ func (s *Store) compareThrough(f File, wrap func(io.Writer) io.Writer) error {
 // Verify compares the first f.Size stored bytes with f.Sum, and records a mismatch for repair.
 func (s *Store) Verify(f File) error { return s.noteDamage(f, s.compare(f)) }
 
+// VerifyAfter is Verify for a file whose first size bytes were found to have a checksum. It reads those
+// again only after a mismatch. It also writes what it reads to pace, whose error ends it.
+func (s *Store) VerifyAfter(f File, size int64, sum uint32, pace io.Writer) error {
+	stored := File{Sum: sum}
+	err := s.copyRange(f, size, io.MultiWriter(&stored, pace))
+	if err == nil && stored.Sum == f.Sum {
+		return nil
+	}
+	if _, err := pace.Write(nil); err != nil {
+		return err
+	}
+	return s.Verify(f)
+}
+
 // Scrub is Verify in the background. It yields to commits until quit is closed.
 func (s *Store) Scrub(f File, quit <-chan struct{}) error {
 	return s.noteDamage(f, s.compareThrough(f, iopace.New(s.applied.Load, quit).Writer))
@@ -116,12 +130,17 @@ func (s *Store) Send(f File, from int64, w io.Writer) error {
 
 // CopyContent writes the content of f from an offset on, which skips the gaps.
 func (s *Store) CopyContent(f File, from int64, w io.Writer) error {
+	return s.CopyContentRange(f, from, f.Length(), w)
+}
+
+// CopyContentRange is CopyContent up to an offset.
+func (s *Store) CopyContentRange(f File, from, to int64, w io.Writer) error {
 	h, err := s.fs.Open(s.Path(f))
 	if err != nil {
 		return err
 	}
 	defer h.Close()
-	return CopyRange(w, content{&f, h}, from, f.Length())
+	return CopyRange(w, content{&f, h}, from, to)
 }
 
 // Fetch completes the stored copy of f from src, without syncing it. It resumes an earlier attempt.

@@ -129,6 +129,8 @@ type Resources struct {
 
 	// The RabbitMQ release series that the node follows. Empty for builds that only know 4.2.
 	Compatibility string `json:"rabbitmq_compatibility,omitempty"`
+	// The URL to which the node backs up while it leads.
+	Bucket string `json:"bucket,omitempty"`
 
 	// The validity of the node's TLS certificate that expires first, in Unix seconds; 0 without one.
 	CertificateStart  int64 `json:"certificate_start,omitempty"`

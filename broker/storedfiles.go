@@ -1,0 +1,6 @@
+package broker
+
+import "github.com/firemq/firemq/broker/internal/store"
+
+// StoredFiles lets package datadir copy the segments of a running broker, which must have a journal.
+func StoredFiles(b *Broker) store.Files { return store.FilesOf(b.store) }

@@ -1,0 +1,118 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"path/filepath"
+	"time"
+
+	"github.com/firemq/firemq/internal/backup"
+	"github.com/firemq/firemq/internal/bucket"
+	"github.com/firemq/firemq/internal/cluster"
+	"github.com/firemq/firemq/internal/points"
+	"github.com/firemq/firemq/mgmt/api"
+)
+
+const (
+	// lowDiskMargin is the distance to the disk alarm from which on uploads give up their pins early.
+	lowDiskMargin = 1 << 30
+	// finalPointTimeout bounds the wait for the last restore point of a standalone broker.
+	finalPointTimeout = 3 * time.Second
+)
+
+// continuousBackup connects the instances of a Server to its bucket, and implements mgmt.Bucket. It
+// is nil without a bucket.
+type continuousBackup struct {
+	s              *Server
+	client         *bucket.Client
+	interval, keep time.Duration
+}
+
+// openContinuousBackup makes no request.
+func openContinuousBackup(s *Server) (*continuousBackup, error) {
+	o := s.opt.Bucket
+	if err := s.opt.checkBucket(); err != nil || o.URL == "" {
+		return nil, err
+	}
+	client, err := bucket.Open(o.Store())
+	if err != nil {
+		return nil, err
+	}
+	return &continuousBackup{
+		s: s, client: client, interval: cmp.Or(o.Interval, 10*time.Second), keep: cmp.Or(o.Keep, 24*time.Hour),
+	}, nil
+}
+
+// start writes the restore points of an instance until that is closed.
+func (c *continuousBackup) start(in *instance, now func() time.Time) {
+	if c == nil {
+		return
+	}
+	in.points.Store(points.Start(points.Options{
+		Store: c.client, Source: in.dir.BackupSource(in.broker, &in.saver.writing),
+		FS: in.dir.FS, OwnerFile: filepath.Join(in.dir.Path, backup.OwnerFile),
+		Interval: c.interval, Keep: c.keep, NoSync: c.s.opt.NoSync,
+		DiskLow: c.diskLow, Now: now, Log: c.s.part("bucket"),
+	}))
+}
+
+func (c *continuousBackup) diskLow() bool {
+	r := c.s.Resources()
+	return r.DiskAlarm || r.DiskFree < r.DiskFreeLimit+lowDiskMargin
+}
+
+// writeFinalPoint follows the last client. In a cluster, the next leader writes that point.
+func (c *continuousBackup) writeFinalPoint(ctx context.Context) {
+	if c == nil || c.s.member != nil {
+		return
+	}
+	status := c.Status()
+	if status.Error != "" || status.State == api.BucketGuest {
+		return
+	}
+	timeout := finalPointTimeout
+	if deadline, ok := ctx.Deadline(); ok {
+		timeout = min(timeout, time.Until(deadline)/3) // the disk needs the rest
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	if err := c.Sync(ctx); err != nil {
+		c.s.part("bucket").Warn("no final restore point was written; the next start uploads the remaining changes", "error", err)
+	}
+}
+
+func (c *continuousBackup) writer() *points.Writer { return c.s.current.Load().points.Load() }
+
+func (c *continuousBackup) Status() api.BucketStatus {
+	stats := c.client.Stats()
+	status := api.BucketStatus{
+		URL: c.s.opt.Bucket.URL, State: api.BucketStarting,
+		IntervalSeconds: c.interval.Seconds(), KeepSeconds: c.keep.Seconds(),
+		Requests:       map[string]int64{"put": stats.Puts, "get": stats.Gets, "list": stats.Lists, "delete": stats.Deletes},
+		FailedRequests: stats.Failures, UploadedBytes: stats.Uploaded,
+	}
+	if w := c.writer(); w != nil {
+		w.Status(&status)
+	} else if c.s.member != nil {
+		status.State = api.BucketStandby
+	}
+	return status
+}
+
+func (c *continuousBackup) Sync(ctx context.Context) error { return c.call(ctx, (*points.Writer).Sync) }
+
+func (c *continuousBackup) TakeOver(ctx context.Context) error {
+	return c.call(ctx, (*points.Writer).TakeOver)
+}
+
+func (c *continuousBackup) call(ctx context.Context, method func(*points.Writer, context.Context) error) error {
+	w := c.writer()
+	switch {
+	case w != nil:
+		return method(w, ctx)
+	case c.s.member != nil:
+		return cluster.ErrNotLeader
+	}
+	return errors.New("the broker is starting; retry")
+}
