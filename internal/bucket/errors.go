@@ -71,7 +71,7 @@ func (s *s3) explainResponse(action string, response *http.Response, document []
 	case reply.Code == "NoSuchKey" && (action == actionGet || action == actionDelete):
 		return ErrNotFound
 	case reply.Code == "InvalidObjectState" && action == actionGet:
-		return explain("%w; restore it from its storage class, and exclude the prefix from lifecycle rules", ErrNotFound)
+		return explain("%w; restore it, copy it to the standard storage class, and exclude the prefix from lifecycle rules", ErrNotFound)
 	case reply.Code == "InvalidRange":
 		return transient{errShort}
 	case reply.Code == "RequestTimeTooSkewed":

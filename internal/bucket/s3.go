@@ -151,7 +151,9 @@ func (s *s3) get(a *attempt, key string, offset, length int64) (io.ReadCloser, e
 func (s *s3) list(a *attempt, dir, after string) ([]Object, error) {
 	options := minio.ListObjectsOptions{Prefix: s.prefix + dir, FetchOwner: new(false)}
 	if strings.HasPrefix(after, dir) && after != dir {
-		options.StartAfter = s.prefix + after
+		// After an existing key, rclone 1.73 omits older objects instead of smaller keys. This key is
+		// just below after, and is unlikely to exist.
+		options.StartAfter = s.prefix + min(after, strings.ToValidUTF8(after[:len(after)-1], "")+"!")
 	}
 	var objects []Object
 	for entry := range s.core.ListObjectsIter(s.begin(a, actionList), s.bucket, options) {

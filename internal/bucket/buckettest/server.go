@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -113,6 +114,16 @@ func Env(c bucket.Config) []string {
 	return []string{
 		"FIREMQ_BUCKET_ENDPOINT=" + c.Endpoint, "FIREMQ_BUCKET_REGION=" + c.Region, "NO_PROXY=*",
 		"FIREMQ_BUCKET_ACCESS_KEY=" + c.AccessKey, "FIREMQ_BUCKET_SECRET_KEY=" + c.SecretKey,
+	}
+}
+
+// ClearEnv removes the variables that name a proxy or a source of AWS credentials.
+func ClearEnv() {
+	for _, variable := range os.Environ() {
+		name, _, _ := strings.Cut(variable, "=")
+		if strings.HasPrefix(name, "AWS_") || strings.HasSuffix(strings.ToUpper(name), "_PROXY") {
+			os.Unsetenv(name)
+		}
 	}
 }
 
