@@ -5,6 +5,8 @@ export FIREMQ_RABBITMQ_DIR ?= $(CURDIR)/.cache/rabbitmq
 RABBITMQ    = 4.2.5
 HELM        = 4.2.0
 KUBERNETES  = 1.34
+MINIO       = 2025.01.20
+RCLONE      = 1.73.3
 NATS_SERVER = v2.15.3
 
 PYTHON     = .cache/venv/.installed
@@ -45,6 +47,12 @@ packaging-deps: .cache/packaging/.installed .cache/bin/kubetypes mosquitto
 .cache/kubernetes/.installed:
 	rm -rf $(@D)
 	micromamba create --quiet --yes --prefix $(CURDIR)/$(@D) --channel conda-forge etcd kubernetes-server=$(KUBERNETES) kubernetes-client=$(KUBERNETES)
+	touch $@
+
+# The S3 servers of test/bucket.
+.cache/s3/.installed:
+	rm -rf $(@D)
+	micromamba create --quiet --yes --prefix $(CURDIR)/$(@D) --channel conda-forge minio-server=$(MINIO) rclone=$(RCLONE)
 	touch $@
 
 # What examples/run.sh needs.

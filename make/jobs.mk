@@ -8,7 +8,7 @@ UPGRADE_FROM = $(PREVIOUS) 942d8bf1 ac3322e
 # The release whose chart the Kubernetes job upgrades: the first in test/packaging/kube/helm.py.
 CHART_FROM = 942d8bf1
 
-SUITE_JOBS = oracle oracle-next clients sdks race more-clients more-sdks more-race peers integrations clock root
+SUITE_JOBS = oracle oracle-next clients sdks bucket race more-clients more-sdks more-race peers integrations clock root
 JOBS       = $(SUITE_JOBS) upgrade allocs platforms packaging kubernetes
 
 .PHONY: deps test-interop oracle race $(JOBS:%=test-%) $(JOBS:%=%-deps) test-deps system-deps load-deps
@@ -33,6 +33,10 @@ clients-deps: $(PYTHON) $(call npm,test/amqp10 test/mqttstomp) .cache/java-strea
 ## Check: The Go, Python and TypeScript SDKs
 test-sdks:
 sdks-deps: $(PYTHON) .cache/python-sdk/.installed $(call npm,sdk/ts examples/typescript) $(TYPESCRIPT) chromium
+
+## Check: Continuous backup to MinIO, rclone and a store that hangs
+test-bucket:
+bucket-deps: .cache/s3/.installed
 
 ## Check: The core packages with the race detector
 test-race:

@@ -304,6 +304,7 @@ var testArrows = map[string][]string{
 	},
 
 	"internal/bucket": {"internal/bucket/buckettest"},
+	"test/bucket":     {"internal/bucket", "internal/bucket/buckettest", "internal/points", "mgmt/api"},
 }
 
 // homes says which packages may import a module of others. Most have one home, so that replacing

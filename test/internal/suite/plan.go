@@ -21,6 +21,7 @@ var jobs = map[string][]step{
 	"oracle":       {{selects: of("oracle"), packages: 2, parallel: 2}},
 	"clients":      {{selects: of("clients"), packages: 3, parallel: 2}},
 	"sdks":         {{selects: of("sdks"), packages: 2, parallel: 6}},
+	"bucket":       {{selects: of("bucket"), packages: 1, parallel: 5}},
 	"more-clients": {{selects: of("more-clients"), packages: 3, parallel: 2}},
 	"more-sdks":    {{selects: of("more-sdks"), packages: 2, parallel: 4}},
 	"peers":        {{selects: of("peers"), packages: 3, parallel: 2}},
@@ -84,6 +85,8 @@ var rules = []rule{
 	{"sdks", "test/conformance", "Go InteropPython TypeScript* BrokenDrivers Usage"},
 	{"more-sdks", "test/compat", "Rust* Package* *Example*"},
 	{"more-sdks", "test/conformance", "Rust Interop*"},
+
+	{"bucket", "test/bucket", "*"},
 
 	{"clock", "test/clock", "*"},
 	{"clock", "test/cluster", "InteropWrongClock*"},

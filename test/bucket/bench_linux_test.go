@@ -1,0 +1,219 @@
+package bucket_test
+
+import (
+	"crypto/rand"
+	"flag"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/internal/bucket"
+	"github.com/firemq/firemq/internal/bucket/buckettest"
+	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/points"
+	"github.com/firemq/firemq/test/internal/brokertest"
+)
+
+var (
+	backlog  = flag.Int("backlog", 256, "MiB in another queue before each load")
+	rate     = flag.Int("rate", 50, "MiB per second of each load")
+	size     = flag.Int("size", 16<<10, "bytes of a message")
+	duration = flag.Duration("duration", 30*time.Second, "time of each load, and half of the idle period")
+	interval = flag.Duration("interval", 10*time.Second, "time between restore points")
+)
+
+const mib = 1 << 20
+
+// BenchmarkBusy runs each load without and with a bucket, and then restores the last point.
+func BenchmarkBusy(b *testing.B) {
+	for _, queue := range []string{"stream", "consumed"} {
+		b.Run(queue, func(b *testing.B) {
+			plain := startWithBacklog(b, brokertest.Options{Data: b.TempDir()})
+			without := measure(b, plain, queue, func() {})
+
+			server, store := simulatedStore(b)
+			broker := startWithBacklog(b, backedUp(b, store, interval.String()))
+			syncPoint(b, broker)
+			before, begin := server.Stats(), time.Now()
+			with := measure(b, broker, queue, func() {
+				// A sync would shorten the last window. A change makes sure that the timer writes a point.
+				end := time.Now()
+				broker.API.Call(b, "PUT", "/api/queues/%2F/end", `{"durable": true}`)
+				must.Succeed(b, must.Poll(time.Second/4, must.Timeout, func() error {
+					if s := status(b, broker); !s.NewestPoint.After(end) {
+						return fmt.Errorf("no point follows the load: %+v", s)
+					}
+					return nil
+				}))
+			})
+
+			fmt.Printf("\n%s: %d MiB/s in messages of %d bytes, beside a backlog of %d MiB\n", queue, *rate, *size, *backlog)
+			fmt.Printf("%-28s %10s %10s %7s  %s\n", "", "no bucket", "bucket", "ratio", "target")
+			printRatio("confirmed MiB/s", without.rate, with.rate, "at least 0.9")
+			printRatio("confirm p99, ms", without.p99, with.p99, "at most 2")
+			printRatio("broker CPU, percent", without.cpu, with.cpu, "")
+			printRatio("broker peak RSS, MiB", without.rss, with.rss, "")
+			printTraffic(before, server.Stats(), with.took)
+			history := must.Get(points.List(b.Context(), open(b, store)))(b)
+			fmt.Printf("worst unrestorable window: %.1fs (target: at most %v)\n",
+				worstWindow(b, server, history.Points, begin).Seconds(), *interval+3*time.Second)
+			measureRestore(b, store, history)
+		})
+	}
+}
+
+// BenchmarkIdle is too short to see the hourly point and cleanup.
+func BenchmarkIdle(b *testing.B) {
+	server, store := simulatedStore(b)
+	broker := startWithBacklog(b, backedUp(b, store, interval.String()))
+	syncPoint(b, broker)
+	before := server.Stats()
+	time.Sleep(2 * *duration) // the measured period
+	fmt.Printf("\nidle, without the hourly point and cleanup, with a backlog of %d MiB\n", *backlog)
+	printTraffic(before, server.Stats(), 2**duration)
+}
+
+func simulatedStore(b *testing.B) (*buckettest.Server, bucket.Config) {
+	server, store := listen(b)
+	server.SetSpeed(buckettest.TypicalLatency, buckettest.TypicalRate)
+	return server, store
+}
+
+func startWithBacklog(b *testing.B, o brokertest.Options) *brokertest.Broker {
+	broker := brokertest.Start(b, o)
+	ch := channel(b, broker)
+	for name, kind := range map[string]string{"backlog": "classic", "consumed": "classic", "stream": "stream"} {
+		must.Get(ch.QueueDeclare(name, true, false, false, false, amqp.Table{"x-queue-type": kind}))(b)
+	}
+	send(b, broker, "backlog", *backlog*mib / *size, 0)
+	syscall.Sync()
+	return broker
+}
+
+// send returns the latency of each confirm. It counts from the time at which the message was due,
+// so a stall also counts for the messages that it delays.
+func send(b *testing.B, broker *brokertest.Broker, queue string, count int, gap time.Duration) []time.Duration {
+	ch := channel(b, broker)
+	must.Succeed(b, ch.Confirm(false))
+	confirms := ch.NotifyPublish(make(chan amqp.Confirmation, count))
+	message := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: make([]byte, *size)}
+	rand.Read(message.Body)
+	begin := time.Now()
+	due := func(n int) time.Time { return begin.Add(time.Duration(n) * gap) }
+	go func() {
+		for n := range count {
+			time.Sleep(time.Until(due(n))) // sets the rate
+			if ch.Publish("", queue, false, false, message) != nil {
+				return // the confirms end too
+			}
+		}
+	}()
+	latencies := make([]time.Duration, count)
+	for n := range latencies {
+		if !(<-confirms).Ack {
+			b.Fatalf("message %d was not confirmed", n)
+		}
+		latencies[n] = time.Since(due(n))
+	}
+	return latencies
+}
+
+type figures struct {
+	took                time.Duration
+	rate, p99, cpu, rss float64
+}
+
+// measure runs the load and removes the broker. CPU time and memory include the wait in finish.
+func measure(b *testing.B, broker *brokertest.Broker, queue string, finish func()) (f figures) {
+	ch := channel(b, broker)
+	must.Succeed(b, ch.Qos(1000, 0, false))
+	deliveries := must.Get(ch.Consume("consumed", "", false, false, false, false, nil))(b)
+	go func() {
+		for delivery := range deliveries {
+			if delivery.DeliveryTag%16 == 0 {
+				delivery.Ack(true)
+			}
+		}
+	}()
+	proc := fmt.Sprintf("/proc/%d/", broker.Pid())
+	field := func(file, after string, index int) float64 {
+		_, rest, _ := strings.Cut(string(must.Get(os.ReadFile(proc+file))(b)), after)
+		return must.Get(strconv.ParseFloat(strings.Fields(rest)[index], 64))(b)
+	}
+	ticks := func() float64 { return field("stat", ")", 11) + field("stat", ")", 12) } // of 10 ms
+	must.Succeed(b, os.WriteFile(proc+"clear_refs", []byte("5"), 0))                   // resets the peak RSS
+
+	gap := time.Second * time.Duration(*size) / time.Duration(*rate*mib)
+	begin, ticksBefore := time.Now(), ticks()
+	latencies := send(b, broker, queue, int(*duration/gap), gap)
+	f.took = time.Since(begin)
+	finish()
+	slices.Sort(latencies)
+	f.rate = float64(len(latencies)**size) / mib / f.took.Seconds()
+	f.p99 = latencies[len(latencies)*99/100].Seconds() * 1000
+	f.cpu = (ticks() - ticksBefore) / f.took.Seconds()
+	f.rss = field("status", "VmHWM:", 0) / 1024
+	broker.Kill()
+	must.Succeed(b, os.RemoveAll(broker.Options.Data))
+	return f
+}
+
+// worstWindow returns the longest time from a point's capture until the store had the next point.
+// The time before begin had no confirms, and does not count.
+func worstWindow(b *testing.B, server *buckettest.Server, ids []points.ID, begin time.Time) (worst time.Duration) {
+	created := server.Created()
+	maps.DeleteFunc(created, func(key string, _ time.Time) bool { return !strings.Contains(key, "/points/") })
+	if len(created) != len(ids) {
+		b.Fatalf("%d of %d points are restorable", len(ids), len(created))
+	}
+	for i, key := range slices.Sorted(maps.Keys(created))[1:] {
+		worst = max(worst, min(created[key].Sub(ids[i].Time), created[key].Sub(begin)))
+	}
+	return worst
+}
+
+// measureRestore compares the command with a sequential write and fsync of as many bytes.
+func measureRestore(b *testing.B, store bucket.Config, history *points.History) {
+	total := must.Get(history.Select(b.Context(), time.Time{}, ""))(b).Size() / mib
+	speed := func(write func() (path string)) float64 {
+		syscall.Sync()
+		begin := time.Now()
+		path := write()
+		defer os.RemoveAll(path)
+		return float64(total) / time.Since(begin).Seconds()
+	}
+	block := make([]byte, mib)
+	rand.Read(block)
+	disk := speed(func() string {
+		f := must.Get(os.Create(filepath.Join(b.TempDir(), "file")))(b)
+		defer f.Close()
+		for range total {
+			must.Get(f.Write(block))(b)
+		}
+		must.Succeed(b, f.Sync())
+		return f.Name()
+	})
+	restored := speed(func() string { return restore(b, store) })
+	fmt.Printf("restore of %d MiB: %.0f MiB/s, %.2f of the disk's %.0f MiB/s (target: 300 MiB/s or the disk's rate)\n",
+		total, restored, restored/disk, disk)
+}
+
+func printRatio(name string, without, with float64, target string) {
+	fmt.Printf("%-28s %10.1f %10.1f %7.2f  %s\n", name, without, with, with/without, target)
+}
+
+func printTraffic(before, after bucket.Stats, period time.Duration) {
+	hourly := func(n int64) float64 { return float64(n) / period.Hours() }
+	fmt.Printf("per hour: %.0f PUT, %.0f GET, %.0f LIST, %.0f DELETE, %.1f MiB uploaded, %.1f MiB downloaded\n",
+		hourly(after.Puts-before.Puts), hourly(after.Gets-before.Gets), hourly(after.Lists-before.Lists),
+		hourly(after.Deletes-before.Deletes), hourly(after.Uploaded-before.Uploaded)/mib, hourly(after.Downloaded-before.Downloaded)/mib)
+}
