@@ -13,9 +13,11 @@ import (
 
 const (
 	cleanupInterval = time.Hour
-	// cleanupDelay follows a session's first point. If the directory is a clone, the original has
+	// noticeDelay follows a session's first point. If the directory is a clone, the original has
 	// noticed that point by then, and has written a foreign one.
-	cleanupDelay = 10 * pollInterval
+	noticeDelay = 5 * pollInterval
+	// cleanupDelay follows the start of a session.
+	cleanupDelay = 2 * noticeDelay
 	// forgetAfter is how long a writer without objects stays known, in case its last request arrives late.
 	forgetAfter = 7 * 24 * time.Hour
 )
@@ -85,14 +87,18 @@ func (s *session) collect(ctx context.Context, now int64) error {
 	if err != nil {
 		return err
 	}
-	expired := h.expired(horizon)
+	expired, owned := h.expired(horizon), s.known()
+	if visible := s.visible.Load(); visible == 0 || now-visible < noticeDelay.Milliseconds() {
+		// Uploads that never become a point must not fill the bucket meanwhile.
+		expired, owned = nil, claims{s.writer: now}
+	}
 	if err := s.deletePoints(ctx, h, expired); err != nil {
 		return err
 	}
 	if unreadable != nil {
 		return fmt.Errorf("no data objects are removed until an unreadable restore point has expired: %w", unreadable)
 	}
-	unused := use.unused(h, s.known(), oldest)
+	unused := use.unused(h, owned, oldest)
 	if err := s.deleteAll(ctx, unused); err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"sync"
 
 	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/bucket"
@@ -141,10 +142,15 @@ func (f *file) isComplete() bool {
 	return at == f.Size
 }
 
+// A compressor takes about 1 MiB, which is far more than a point.
+var compressors = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
+
+// encode cannot fail, because the types are plain and the output is in memory.
 func (d *document) encode() []byte {
 	var content bytes.Buffer
-	// Nothing here can fail: the level is valid, the types are plain, and the output is in memory.
-	compressor, _ := gzip.NewWriterLevel(&content, gzip.BestSpeed)
+	compressor := compressors.Get().(*gzip.Writer)
+	defer compressors.Put(compressor)
+	compressor.Reset(&content)
 	lines := json.NewEncoder(compressor)
 	lines.Encode(d.header)
 	for _, c := range d.changes {
@@ -176,11 +182,12 @@ func decode(content []byte, key string) (*document, error) {
 }
 
 func parse(text io.Reader, key string) (*document, error) {
-	lines := bufio.NewScanner(text)
-	lines.Buffer(nil, maxLineBytes)
-	lines.Scan() // a missing line is invalid JSON
+	lines := bufio.NewReader(text)
 	d := new(document)
-	err := json.Unmarshal(lines.Bytes(), &d.header)
+	line, err := readLine(lines)
+	if err == nil {
+		err = json.Unmarshal(line, &d.header)
+	}
 	if d.Format > pointFormat {
 		return nil, fmt.Errorf("the point has format %d, and this release reads format %d: %w", d.Format, pointFormat, errNewerFormat)
 	}
@@ -188,8 +195,11 @@ func parse(text io.Reader, key string) (*document, error) {
 		return nil, fmt.Errorf("%w: its header is malformed or belongs to another point", errInvalid)
 	}
 	seen := map[string]bool{}
-	for lines.Scan() {
-		c, err := parseChange(lines.Bytes())
+	for {
+		c, err := readChange(lines)
+		if err == io.EOF {
+			return d, nil
+		}
 		if err != nil {
 			return nil, fmt.Errorf("%w: %v", errInvalid, err)
 		}
@@ -199,13 +209,28 @@ func parse(text io.Reader, key string) (*document, error) {
 		seen[c.Name] = true
 		d.changes = append(d.changes, c)
 	}
-	if err := lines.Err(); err != nil {
-		return nil, fmt.Errorf("%w: %v", errInvalid, err)
-	}
-	return d, nil
 }
 
-func parseChange(line []byte) (c change, err error) {
+// readLine takes linear time for a long line, which bufio.Scanner does not.
+func readLine(r *bufio.Reader) (line []byte, _ error) {
+	for len(line) < maxLineBytes {
+		part, err := r.ReadSlice('\n')
+		line = append(line, part...)
+		if err == io.EOF && len(line) > 0 {
+			return line, nil
+		}
+		if err != bufio.ErrBufferFull {
+			return line, err
+		}
+	}
+	return nil, errors.New("a line is too long")
+}
+
+func readChange(r *bufio.Reader) (c change, _ error) {
+	line, err := readLine(r)
+	if err != nil {
+		return c, err
+	}
 	if err := json.Unmarshal(line, &c); err != nil {
 		return c, err
 	}

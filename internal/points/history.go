@@ -133,13 +133,33 @@ func (h *History) Select(ctx context.Context, at time.Time, writer string) (*Poi
 	if err != nil {
 		return nil, err
 	}
-	for _, other := range slices.Backward(candidates) {
-		if other.Writer != id.Writer && !p.known.cover(other) {
-			return nil, fmt.Errorf("two brokers have written to this prefix: writer %s until %s, and writer %s until %s; choose one with --writer",
-				id.Writer, id.shownTime(), other.Writer, other.shownTime())
-		}
+	if err := h.refuseBranches(ctx, p, candidates); err != nil {
+		return nil, err
 	}
 	return p, nil
+}
+
+// refuseBranches fails unless each candidate is an ancestor or a descendant of p. A descendant has an
+// earlier time if its writer's clock is behind.
+func (h *History) refuseBranches(ctx context.Context, p *Point, candidates []ID) error {
+	related := map[string]bool{p.ID.Writer: true}
+	for _, other := range slices.Backward(candidates) {
+		if related[other.Writer] || p.known.cover(other) {
+			continue
+		}
+		if other.Sequence > p.ID.Sequence && h.isRestorable(other) {
+			base, err := h.read(ctx, h.chains[other.chain()][0])
+			if err != nil && !isUnusable(err) {
+				return err
+			}
+			related[other.Writer] = err == nil && base.Known.cover(p.ID)
+		}
+		if !related[other.Writer] {
+			return fmt.Errorf("two brokers have written to this prefix: writer %s until %s, and writer %s until %s; choose one with --writer",
+				p.ID.Writer, p.ID.shownTime(), other.Writer, other.shownTime())
+		}
+	}
+	return nil
 }
 
 const chooseAnother = `find an intact point with "firemq bucket verify", and select it with --at`

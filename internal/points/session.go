@@ -32,6 +32,7 @@ type session struct {
 
 	pending, stored atomic.Int64 // bytes
 	attempt         atomic.Int64 // no later upload for a point has a lower sequence
+	visible         atomic.Int64 // the sequence at which the first point arrived, or 0
 
 	// Owned by the goroutine that writes points.
 	last      ID      // the newest point that the bucket has acknowledged
@@ -265,6 +266,10 @@ func (s *session) publish(ctx context.Context, id ID) error {
 	size, err := putPoint(ctx, s.Store, id, s.known(), changes)
 	if err != nil {
 		return err
+	}
+	if s.published == nil {
+		s.Log.Info("continuous backup is running", "writer", s.writer)
+		s.visible.Store(max(s.now(), 1))
 	}
 	s.last, s.published = id, files
 	s.stored.Add(size)

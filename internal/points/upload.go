@@ -3,6 +3,7 @@ package points
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"io"
 	"path"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/backup"
+	"github.com/firemq/firemq/internal/bucket"
 )
 
 const (
@@ -137,7 +139,7 @@ func (u *upload) send(key string, planned plannedObject) error {
 	if err != nil {
 		return err
 	}
-	if err := u.s.Store.Put(u.disk.ctx, key, o.body); err != nil {
+	if err := u.put(key, o.body); err != nil {
 		return err
 	}
 	u.s.pending.Add(-planned.size)
@@ -153,6 +155,20 @@ func (u *upload) send(key string, planned plannedObject) error {
 		}
 	}
 	return nil
+}
+
+// put does not let a removed file hide that the bucket has failed. The next attempt would pin again.
+func (u *upload) put(key string, body bucket.Body) error {
+	write, requests := body.Write, 0
+	body.Write = func(w io.Writer) error {
+		requests++
+		return write(w)
+	}
+	err := u.s.Store.Put(u.disk.ctx, key, body)
+	if requests > 1 && errors.Is(err, backup.ErrGone) {
+		return fmt.Errorf("the upload of %s failed or timed out; check the store and the network", key)
+	}
+	return err
 }
 
 // check verifies the new bytes of a file. A damaged file is still uploaded, because it has the only

@@ -43,7 +43,7 @@ type Writer struct {
 	done    chan struct{}
 
 	// Owned by run.
-	stopCleanups func()        // nil until the session has a point
+	stopCleanups func()        // nil without a session that writes
 	retryPause   time.Duration // 0 unless the last attempt failed
 	gone         string        // the file that the last attempt lost
 
@@ -114,7 +114,7 @@ func (w *Writer) run(ctx context.Context) {
 	defer w.endCleanups()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	// Polls have their own timer, because the interval can be longer than cleanupDelay.
+	// Polls have their own timer, because the interval can be longer than noticeDelay.
 	polls := time.NewTicker(pollInterval)
 	defer polls.Stop()
 	for ctx.Err() == nil {
@@ -144,6 +144,12 @@ func (w *Writer) pollFindsNothing(ctx context.Context) bool {
 	return !s.uploaded.needsBase()
 }
 
+// reportedRepeats is above the few attempts in which the first upload of a large directory catches up.
+const reportedRepeats = 5
+
+var errTooSlow = errors.New("the broker replaces its files faster than they are uploaded; " +
+	"check the bandwidth to the bucket, and keep more than 1 GiB of disk space free")
+
 // serve writes a point for the timer or a request, and returns the time until the next one.
 func (w *Writer) serve(ctx context.Context) time.Duration {
 	w.mu.Lock()
@@ -152,7 +158,10 @@ func (w *Writer) serve(ctx context.Context) time.Duration {
 	w.mu.Unlock()
 	began := time.Now()
 	err := w.attempt(ctx, r != nil && r.takeOver)
-	for w.shouldRepeat(err) {
+	for repeats := 1; w.shouldRepeat(err); repeats++ {
+		if repeats == reportedRepeats {
+			w.setError(errTooSlow)
+		}
 		select {
 		case <-ctx.Done():
 		case <-time.After(minRetryPause):
@@ -196,18 +205,12 @@ func (w *Writer) attempt(ctx context.Context, takeOver bool) error {
 		}
 	}
 	// While the bucket fails, one attempt after the other would otherwise keep segments pinned.
-	if err := s.writePoint(ctx, w.retryPause == 0); err != nil {
-		return err
-	}
-	if w.stopCleanups == nil {
-		w.o.Log.Info("continuous backup is running", "writer", s.writer)
-		w.startCleanups(ctx, s)
-	}
-	return nil
+	return s.writePoint(ctx, w.retryPause == 0)
 }
 
 func (w *Writer) open(ctx context.Context, takeOver bool) error {
 	w.endCleanups()
+	defer w.startCleanups(ctx) // after an error, the previous session continues
 	s, err := openSession(ctx, &w.o, takeOver)
 	if err != nil {
 		return err
@@ -238,35 +241,46 @@ func (w *Writer) shouldRepeat(err error) bool {
 	return true
 }
 
+// setError logs only the beginning and the end of a failure.
+func (w *Writer) setError(err error) {
+	w.mu.Lock()
+	before := w.err
+	w.err = err
+	w.mu.Unlock()
+	switch {
+	case err != nil && before == nil:
+		w.o.Log.Error("cannot write a restore point; retrying", "error", err)
+	case err == nil && before != nil:
+		w.o.Log.Info("requests to the bucket succeed again")
+	}
+}
+
 // record updates the status with the result of an attempt, and returns the time until the next one.
 func (w *Writer) record(began time.Time, err error) time.Duration {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	failedBefore := w.err != nil
-	w.err = nil
-	switch {
-	case errors.Is(err, ErrGuest):
-		w.retryPause = 0
-		return pollInterval
-	case err != nil:
-		if !failedBefore {
-			w.o.Log.Error("cannot write a restore point; retrying", "error", err)
-		}
-		w.err = err
+	if err != nil && !errors.Is(err, ErrGuest) {
+		w.setError(err)
 		w.retryPause = min(max(2*w.retryPause, minRetryPause), maxRetryPause)
 		return w.retryPause
-	case failedBefore:
-		w.o.Log.Info("restore points are written again")
 	}
+	w.setError(nil)
 	w.retryPause = 0
+	if err != nil {
+		return pollInterval
+	}
+	w.mu.Lock()
 	w.current = began
+	w.mu.Unlock()
 	// The next upload probably takes as long, and should end an interval after this capture.
 	took := time.Since(began)
 	return max(w.o.Interval-2*took, w.o.Interval/2-took, min(w.o.Interval/2, minRetryPause))
 }
 
 // startCleanups runs them on their own goroutine, because one can take many intervals.
-func (w *Writer) startCleanups(ctx context.Context, s *session) {
+func (w *Writer) startCleanups(ctx context.Context) {
+	s := w.session
+	if s == nil || s.guest {
+		return
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	w.stopCleanups = func() {

@@ -301,6 +301,7 @@ var testArrows = map[string][]string{
 
 	"internal/points": { // the simulation runs brokers
 		"broker", "broker/datadir", "broker/message", "frames/amqp", "frames/table", "internal/bucket/buckettest", "journal",
+		"internal/cluster/replica",
 	},
 
 	"internal/bucket": {"internal/bucket/buckettest"},
