@@ -85,19 +85,22 @@ func (c *continuousBackup) writeFinalPoint(ctx context.Context) {
 func (c *continuousBackup) writer() *points.Writer { return c.s.current.Load().points.Load() }
 
 func (c *continuousBackup) Status() api.BucketStatus {
+	own := points.Status{State: points.Starting}
+	if w := c.writer(); w != nil {
+		own = w.Status()
+	} else if c.s.member != nil {
+		own.State = api.BucketStandby
+	}
 	stats := c.client.Stats()
-	status := api.BucketStatus{
-		URL: c.s.opt.Bucket.URL, State: api.BucketStarting,
-		IntervalSeconds: c.interval.Seconds(), KeepSeconds: c.keep.Seconds(),
+	return api.BucketStatus{
+		URL: c.s.opt.Bucket.URL, IntervalSeconds: c.interval.Seconds(), KeepSeconds: c.keep.Seconds(),
+		State: string(own.State), Writer: own.Writer, OtherWriter: own.OtherWriter,
+		Points: own.Points, OldestPoint: own.OldestPoint, NewestPoint: own.NewestPoint,
+		AgeSeconds: own.Age.Round(time.Millisecond).Seconds(), PendingBytes: own.PendingBytes, StoredBytes: own.StoredBytes,
+		Error: own.Error, CleanupError: own.CleanupError, MissingObjects: own.MissingObjects, DamagedFiles: own.DamagedFiles,
 		Requests:       map[string]int64{"put": stats.Puts, "get": stats.Gets, "list": stats.Lists, "delete": stats.Deletes},
 		FailedRequests: stats.Failures, UploadedBytes: stats.Uploaded,
 	}
-	if w := c.writer(); w != nil {
-		w.Status(&status)
-	} else if c.s.member != nil {
-		status.State = api.BucketStandby
-	}
-	return status
 }
 
 func (c *continuousBackup) Sync(ctx context.Context) error { return c.call(ctx, (*points.Writer).Sync) }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
-	"github.com/firemq/firemq/mgmt/api"
 )
 
 func TestGuestChangesNothing(t *testing.T) {
@@ -39,7 +38,7 @@ func TestGuestChangesNothing(t *testing.T) {
 				guest := guestOf(n)
 				n.writer.Stop()
 				guest.start().work(4 * time.Hour)
-				want(t, "state", guest.status().State, api.BucketGuest)
+				want(t, "state", guest.status().State, Guest)
 				want(t, "other writer", guest.status().OtherWriter, n.status().Writer)
 				want(t, "sync is refused", errors.Is(guest.writer.Sync(t.Context()), ErrGuest), true)
 				want(t, "changes", guest.puts.Load()+guest.deletes.Load(), 0)
@@ -48,7 +47,7 @@ func TestGuestChangesNothing(t *testing.T) {
 				wantContent(t, guest.restore(time.Time{}, ""), guest.content())
 				elapse(testKeep)
 				n.wantCurrent()
-				want(t, "state of the original", n.start().status().State, api.BucketGuest)
+				want(t, "state of the original", n.start().status().State, Guest)
 			})
 		})
 	}
@@ -61,10 +60,10 @@ func TestCloneOfAnIdleBrokerDeletesNothing(t *testing.T) {
 			n.interval = interval
 			n.restart()
 			clone := n.clone().start()
-			want(t, "first state of the clone", clone.status().State, api.BucketWriter)
+			want(t, "first state of the clone", clone.status().State, Owning)
 			before := n.deletes.Load()
 			elapse(2 * pollInterval)
-			want(t, "states", n.status().State+clone.status().State, api.BucketConflict+api.BucketConflict)
+			want(t, "states", n.status().State+clone.status().State, Conflict+Conflict)
 			clone.work(4 * time.Hour)
 			want(t, "deletions", n.deletes.Load()+clone.deletes.Load(), before)
 			_, err := n.history().Select(t.Context(), time.Time{}, "")
@@ -107,7 +106,7 @@ func TestOriginalReturnsAfterATakeOver(t *testing.T) {
 		restored := newNode(t, n.store)
 		restored.files = n.restore(earlier, "")
 		must.Succeed(t, h.takeOver(t.Context(), must.Get(h.Select(t.Context(), earlier, ""))(t), restored.disk, testOwnerFile))
-		want(t, "state", restored.start().status().State, api.BucketWriter)
+		want(t, "state", restored.start().status().State, Owning)
 		want(t, "uploads of the restored segment", len(n.keysWith("first")), 1)
 		elapse(6 * time.Hour)
 		want(t, "objects of the abandoned history", len(n.keysWith("record")), 0)
@@ -117,7 +116,7 @@ func TestOriginalReturnsAfterATakeOver(t *testing.T) {
 		n.wantCurrent()
 		before := restored.deletes.Load()
 		elapse(4 * time.Hour)
-		want(t, "states", n.status().State+restored.status().State, api.BucketConflict+api.BucketConflict)
+		want(t, "states", n.status().State+restored.status().State, Conflict+Conflict)
 		want(t, "deletions", n.deletes.Load()+restored.deletes.Load(), before)
 		restored.wantCurrent()
 		wantIntact(t, n.store)
@@ -147,7 +146,7 @@ func TestDeposedLeaderResumesHoursLater(t *testing.T) {
 				for range 3 {
 					n.append(segment, "stale")
 					elapse(time.Hour)
-					want(t, "state", leader.status().State, api.BucketWriter)
+					want(t, "state", leader.status().State, Owning)
 					wantContent(t, leader.restore(time.Time{}, ""), leader.content())
 					wantIntact(t, n.store)
 				}

@@ -25,7 +25,6 @@ import (
 	"github.com/firemq/firemq/internal/leak"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
-	"github.com/firemq/firemq/mgmt/api"
 )
 
 func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
@@ -300,10 +299,7 @@ func (n *node) work(d time.Duration) {
 	elapse(n.interval)
 }
 
-func (n *node) status() (s api.BucketStatus) {
-	n.writer.Status(&s)
-	return s
-}
+func (n *node) status() Status { return n.writer.Status() }
 
 func (n *node) history() *History { return must.Get(List(n.t.Context(), n.store))(n.t) }
 

@@ -1,19 +1,40 @@
 package points
 
-import (
-	"time"
+import "time"
 
-	"github.com/firemq/firemq/mgmt/api"
+// State says what a Writer may do with its prefix. The management API shows these values.
+type State string
+
+// The states of a Writer.
+const (
+	Starting State = "starting" // it has not listed the bucket yet
+	Owning   State = "writer"
+	Guest    State = "guest"    // it writes and deletes nothing
+	Conflict State = "conflict" // it deletes nothing
 )
+
+// Status describes a Writer.
+type Status struct {
+	State               State
+	Writer, OtherWriter string
+
+	Points                    int
+	OldestPoint, NewestPoint  time.Time
+	Age                       time.Duration // since the bucket last had everything, or since Start
+	PendingBytes, StoredBytes int64
+
+	Error, CleanupError string
+	MissingObjects      int
+	DamagedFiles        []string // the first few
+}
 
 const maxDamagedShown = 10
 
-// Status fills in the fields that describe this writer. It waits for no I/O.
-func (w *Writer) Status(status *api.BucketStatus) {
+// Status waits for no I/O.
+func (w *Writer) Status() Status {
 	w.mu.Lock()
 	s := w.session
-	status.State = api.BucketStarting
-	status.AgeSeconds = time.Since(w.current).Round(time.Millisecond).Seconds()
+	status := Status{State: Starting, Age: time.Since(w.current)}
 	if w.err != nil {
 		status.Error = w.err.Error()
 	}
@@ -22,11 +43,12 @@ func (w *Writer) Status(status *api.BucketStatus) {
 	}
 	w.mu.Unlock()
 	if s != nil {
-		s.describe(status)
+		s.describe(&status)
 	}
+	return status
 }
 
-func (s *session) describe(status *api.BucketStatus) {
+func (s *session) describe(status *Status) {
 	damaged := s.uploaded.damagedFiles()
 	status.DamagedFiles = damaged[:min(len(damaged), maxDamagedShown)]
 	status.PendingBytes = s.pending.Load()
@@ -42,10 +64,10 @@ func (s *session) describe(status *api.BucketStatus) {
 	}
 	switch {
 	case s.guest:
-		status.State = api.BucketGuest
+		status.State = Guest
 	case s.rival != "":
-		status.State, status.Writer = api.BucketConflict, s.writer
+		status.State, status.Writer = Conflict, s.writer
 	default:
-		status.State, status.Writer = api.BucketWriter, s.writer
+		status.State, status.Writer = Owning, s.writer
 	}
 }

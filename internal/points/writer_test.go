@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/must"
-	"github.com/firemq/firemq/mgmt/api"
 )
 
 func TestEachPointRestoresItsMoment(t *testing.T) {
@@ -40,7 +39,7 @@ func TestRequestsOfAnIdleHour(t *testing.T) {
 		elapse(time.Hour)
 		want(t, "PUTs", n.puts.Load()-puts, 1)
 		want(t, "requests: 62 LISTs, a GET for each base, a PUT and a DELETE", n.requests.Load()-requests, 67)
-		want(t, "the age is within the interval", n.status().AgeSeconds <= testInterval.Seconds(), true)
+		want(t, "the age is within the interval", n.status().Age <= testInterval, true)
 	})
 }
 
@@ -153,7 +152,7 @@ func TestPinsEndWhileTheStoreHangs(t *testing.T) {
 			status := n.status()
 			want(t, "error", status.Error, errUnavailable.Error())
 			want(t, "pending bytes", status.PendingBytes, 6)
-			want(t, "the age grows", status.AgeSeconds > 600, true)
+			want(t, "the age grows", status.Age > 10*time.Minute, true)
 			before := time.Now()
 			n.restart()
 			want(t, "time for a restart", time.Since(before), 0)
@@ -212,7 +211,7 @@ func TestLostResponseToAPoint(t *testing.T) {
 		n.wantCurrent()
 		want(t, "points", wantIntact(t, n.store).Points, 3)
 		elapse(pollInterval)
-		want(t, "state", n.status().State, api.BucketWriter)
+		want(t, "state", n.status().State, Owning)
 	})
 }
 

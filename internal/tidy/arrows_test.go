@@ -159,7 +159,7 @@ var arrows = map[string][]string{
 	},
 
 	"internal/backup": {"internal/cluster/replica", "internal/vfs"},
-	"internal/points": {"internal/backup", "internal/bucket", "internal/dataformat", "internal/iopace", "internal/procs", "internal/vfs", "mgmt/api"},
+	"internal/points": {"internal/backup", "internal/bucket", "internal/dataformat", "internal/iopace", "internal/procs", "internal/vfs"},
 
 	// Object storage.
 	"internal/bucket":            {"internal/pemfile", "internal/vfs"},
