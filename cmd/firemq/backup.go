@@ -120,17 +120,18 @@ func extract(ctx context.Context, t terminal, name, data string) error {
 	return backup.Restore(bufio.NewReaderSize(meter, archiveBuffer), data)
 }
 
-// reportRestored reads every record, which finds damage that the original disk already had.
-func reportRestored(t terminal, data string) error {
+// reportRestored reads every record, which finds damage that the original disk already had. It
+// prints the numbers of queues and messages between prefix and suffix.
+func reportRestored(t terminal, data, prefix, suffix string) error {
 	report, err := server.Diagnose(data)
 	if err = errors.Join(err, report.Refusal); err != nil {
-		return fmt.Errorf("the archive was extracted, but a broker cannot open it: %w", err)
+		return fmt.Errorf("the backup was extracted, but a broker cannot open it: %w", err)
 	}
 	messages := 0
 	for _, q := range report.Queues {
 		messages += q.Messages
 	}
-	fmt.Fprintf(t.out, "Restored %s and %s to %s.\n", count(len(report.Queues), "queue"), count(messages, "message"), data)
+	fmt.Fprintf(t.out, "%s%s and %s%s.\n", prefix, count(len(report.Queues), "queue"), count(messages, "message"), suffix)
 	for _, d := range report.Damaged {
 		printDamage(t, d)
 	}

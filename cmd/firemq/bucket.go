@@ -130,7 +130,7 @@ func reportVerified(t terminal, checked []points.ID, r points.Report, o points.V
 	if o.Quick {
 		method = "sizes"
 	}
-	fmt.Fprintf(t.out, "Checked %s and the %s of %s (%s).\n", count(r.Points, "point"), method, count(r.Objects, "object"), mebibytes(r.Bytes))
+	fmt.Fprintf(t.out, "Checked %s and the %s of %s (%s).\n", count(r.Points, "point"), method, count(r.Objects, "object"), byteSize(r.Bytes))
 	for _, problem := range r.Problems {
 		fmt.Fprintln(t.out, "DAMAGE", printable(problem))
 	}
@@ -186,7 +186,12 @@ func pointsJSON(ids []points.ID) []pointJSON {
 // pointTime keeps the milliseconds, without which --at would select the point before.
 func pointTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }
 
-func mebibytes(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
+func byteSize(n int64) string {
+	if n < 1<<20 {
+		return count(int(n), "byte")
+	}
+	return fmt.Sprintf("%d MiB", n>>20)
+}
 
 // addBucketSettings accepts the broker's flags, because its configuration can be invalid without
 // them. The help lists only those that give access to the bucket.

@@ -13,6 +13,10 @@ import (
 	"github.com/firemq/firemq/internal/points"
 )
 
+// maxCountedBytes is the largest point whose messages a restore counts. That second pass over the data
+// takes about as long as the download, which has verified the checksums already.
+const maxCountedBytes = 256 << 20
+
 type restoreCommand struct {
 	t                 terminal
 	data              string
@@ -81,11 +85,9 @@ func (r *restoreCommand) run(c *cobra.Command, source string) (err error) {
 	if err != nil {
 		return fmt.Errorf("%s was not restored: %w", source, err)
 	}
-	return reportRestored(r.t, r.data)
+	return reportRestored(r.t, r.data, "Restored ", " to "+r.data)
 }
 
-// fromBucket omits reportRestored, whose second pass over all data takes about as long as the
-// download. The broker verifies the records that it uploads, and Restore verifies each object.
 func (r *restoreCommand) fromBucket(ctx context.Context, url string, h *points.History) error {
 	p, err := h.Select(ctx, r.choice.at.Time, r.choice.writer)
 	if errors.Is(err, points.ErrNoPoints) && r.ifEmpty && !r.choice.given() {
@@ -100,13 +102,18 @@ func (r *restoreCommand) fromBucket(ctx context.Context, url string, h *points.H
 	if err != nil {
 		return fmt.Errorf("%s was not restored: %w", url, err)
 	}
-	fmt.Fprintf(r.t.out, "Restored the point of %s (%s) to %s.\n", pointTime(p.ID.Time), mebibytes(p.Size()), r.data)
+	fmt.Fprintf(r.t.out, "Restored the point of %s (%s) to %s.\n", pointTime(p.ID.Time), byteSize(p.Size()), r.data)
+	if p.Size() <= maxCountedBytes {
+		err = reportRestored(r.t, r.data, "It has ", "")
+	} else {
+		fmt.Fprintf(r.t.out, "To count its queues and messages, run: firemq doctor --data %s\n", r.data)
+	}
 	next := `The bucket was not changed. For a drill, start a broker with --no-links and without --bucket.
 To replace the original broker, start it with --bucket and run "firemq ctl bucket take-over".`
 	if r.takeOver {
 		next = `The directory now owns the bucket. Keep the original broker stopped, and start this one with --bucket.
 For a cluster, run "firemq cluster init" first.`
 	}
-	_, err = fmt.Fprintln(r.t.out, next)
+	fmt.Fprintln(r.t.out, next)
 	return err
 }
