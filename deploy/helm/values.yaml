@@ -114,8 +114,27 @@ backup:
     requests: {cpu: 100m, memory: 128Mi}
     limits: {memory: 512Mi}
 
+# Continuous backup to object storage.
+bucket:
+  url: "" # s3://BUCKET/PREFIX, or file:///PATH on a volume in extraVolumes that all pods share
+  interval: "" # between restore points; empty for 10s
+  keep: "" # how far back a restore can go; empty for 24h
+  endpoint: "" # empty for Amazon S3
+  region: ""
+  kmsKey: ""
+  caSecret: "" # with the key ca.crt, for the endpoint
+  existingSecret: "" # with the keys access-key and secret-key
+  role: false # use IRSA, EKS Pod Identity or the instance role in place of existingSecret
+  existingServiceAccount: "" # for the role; empty to create one
+  serviceAccountAnnotations: {} # such as eks.amazonaws.com/role-arn
+
 restore:
   archive: "" # a file on the backup volume to restore into the first pod's volume
+  url: "" # a bucket to restore in place of an archive, with the credentials in "bucket"
+  takeOver: false # continue that backup, whose earlier points then expire; false for a drill
+  at: "" # such as "2027-01-05T09:30:00Z"; empty for the newest restore point
+  writer: "" # selects the history if two brokers have written to the prefix
+  ifEmpty: false # standalone only: restore whenever the pod starts with an empty volume, not in a job
 
 # Runs a command on the volume of one pod, while the release is stopped.
 maintenance:

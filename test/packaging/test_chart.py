@@ -11,7 +11,8 @@ from kube.helm import CHART, REPO, Object, find, render
 
 SOURCE = REPO / "deploy/helm"
 VALUES = {"auth": {"existingSecret": "firemq"}}
-SAMPLES = {name: helm.sample(name) for name in ["everything", "tls-only", "restore", "recover"]} | {
+NAMES = ["everything", "tls-only", "restore", "recover", "bucket", "bucket-role"]
+SAMPLES = {name: helm.sample(name) for name in NAMES} | {
     path.stem: yaml.safe_load(path.read_text())
     for path in sorted(REPO.glob("deploy/kubernetes/values/*.yaml"))
 }
@@ -112,6 +113,17 @@ def test_release_configuration(tmp_path: Path) -> None:
         ({"metrics": {"podMonitor": {"existingSecret": "a"}}}, "needs metrics.podMonitor.enabled"),
         ({"rabbitmqConf": "#" * 250_000}, "set sharedConfig"),
         (SAMPLES["everything"] | {"metrics": UNKNOWN_ALERT}, "unknown alerts: FireMQAbsent"),
+        ({"config": {"bucket": {"secret_key": "x"}}}, "use bucket"),
+        ({"bucket": {"url": "s3://key:secret@acme", "role": True}}, "/bucket/url"),
+        ({"bucket": {"url": "s3://acme"}}, "one source of credentials"),
+        ({"bucket": {"url": "file:///backup", "kmsKey": "k"}}, "only to s3://"),
+        ({"bucket": {"keep": "48h"}}, "set bucket.url"),
+        ({"restore": {"ifEmpty": True}}, "set restore.url"),
+        (SAMPLES["bucket"] | {"mode": "cluster"}, "must copy from its peers"),
+        (SAMPLES["bucket"] | {"bucket": {"role": True}}, "clear restore.takeOver for a drill"),
+        (SAMPLES["bucket-role"] | {"stopped": False}, "set stopped to true"),
+        (SAMPLES["bucket-role"] | {"restore": {"url": "s3://acme/mq/"}}, "not be backed up"),
+        (SAMPLES["bucket-role"] | {"restore": {"url": "s3://acme/old"}}, "network.no_links"),
     ],
 )
 def test_values_without_effect_are_refused(values: Object, error: str) -> None:
@@ -130,6 +142,36 @@ def test_scaling_restarts_no_pod() -> None:
     assert one["spec"]["template"] == five["spec"]["template"]
     changed = find(render(VALUES | {"config": {"log": {"level": "warn"}}}), "StatefulSet")
     assert changed["spec"]["template"] != one["spec"]["template"]
+
+
+def test_restore_has_the_brokers_bucket_settings() -> None:
+    pod = find(render(SAMPLES["bucket"]), "StatefulSet")["spec"]["template"]["spec"]
+    [restore], [broker] = pod["initContainers"], pod["containers"]
+    names = {variable["name"].removeprefix("FIREMQ_BUCKET_") for variable in restore["env"]}
+    keys = {"KMS_KEY", "ACCESS_KEY", "SECRET_KEY"}
+    assert names == keys | {"ENDPOINT", "REGION", "CA_FILE", "NO_PROXY"}
+    for field in ["env", "volumeMounts"]:
+        assert all(item in broker[field] for item in restore[field])
+    assert {"name": "FIREMQ_BUCKET_KEEP", "value": "48h"} in broker["env"]
+
+
+def test_only_the_broker_and_the_restore_get_the_role() -> None:
+    objects = render(SAMPLES["bucket-role"] | {"backup": {"enabled": True}})
+    account = find(objects, "ServiceAccount")["metadata"]
+    assert "eks.amazonaws.com/role-arn" in account["annotations"]
+    users = [item for item in objects if "serviceAccountName" in str(item)]
+    assert [item["kind"] for item in users] == ["StatefulSet", "Job"]
+    for item in users:
+        pod = item["spec"]["template"]["spec"]
+        [container] = pod["containers"]
+        assert pod["serviceAccountName"] == account["name"]
+        assert {"name": "FIREMQ_BUCKET_CREDENTIALS", "value": "role"} in container["env"]
+    assert container["args"][-2:] == ["--at=2027-01-05T09:30:00Z", "--writer=0a1b2c3d"]
+
+
+def test_values_of_a_chart_without_buckets_can_be_reused() -> None:
+    absent = dict.fromkeys(["url", "takeOver", "at", "writer", "ifEmpty"])
+    assert render(VALUES | {"bucket": None, "restore": absent}) == render(VALUES)
 
 
 def test_network_policy() -> None:

@@ -22,6 +22,12 @@ IMAGE = "firemq"
 SECRET = secret("firemq", {"username": USER, "password": PASSWORD, "cluster-secret": "s" * 64})
 VALUES = {"auth": {"existingSecret": "firemq"}}
 DEFINITIONS = {"shop.json": json.dumps({"queues": [{"vhost": "/", "name": "in", "durable": True}]})}
+BUCKET = VALUES | {
+    "bucket": {"url": "file:///bucket/mq"},
+    "extraVolumes": [{"name": "bucket", "persistentVolumeClaim": {"claimName": "bucket"}}],
+    "extraVolumeMounts": [{"name": "bucket", "mountPath": "/bucket"}],
+}
+TAKE_OVER = {"url": "file:///bucket/mq", "takeOver": True}
 
 
 def backup_job(objects: list[Object]) -> Object:
@@ -137,6 +143,57 @@ def test_backup_and_restore(cluster: Cluster) -> None:
     assert cluster.run_job(find(stopped, "Job")["spec"]) != 0, "a restore overwrote data"
     cluster.apply(objects)
     await_voters(cluster)
+    publisher.assert_none_lost()
+
+
+def sync_bucket(cluster: Cluster) -> None:
+    status = json.loads(cluster.pod(0).exec("firemq", "ctl", "bucket", "sync", "--json"))
+    assert status["state"] == "writer"
+
+
+def test_empty_volume_is_restored_from_the_bucket(cluster: Cluster) -> None:
+    restore = TAKE_OVER | {"ifEmpty": True}
+    values = BUCKET | {"mode": "standalone", "replicas": 1, "restore": restore}
+    cluster.store.create_claim("bucket")
+    cluster.apply([SECRET, *render(values)])
+    with Publisher(cluster) as publisher:
+        cluster.rolling_restart(publisher.progress)
+    sync_bucket(cluster)
+    cluster.lose_volume("firemq-0")
+    cluster.reconcile()
+    sync_bucket(cluster)
+
+    cluster.lose_volume("firemq-0")
+    drill = {
+        "bucket": {},
+        "restore": restore | {"takeOver": False},
+        "config": {"network": {"no_links": True}},
+        "extraVolumeMounts": [{"name": "bucket", "mountPath": "/bucket", "readOnly": True}],
+    }
+    cluster.apply(render(values | drill))
+    publisher.assert_none_lost()
+
+
+def test_cluster_is_restored_from_the_bucket(cluster: Cluster) -> None:
+    cluster.store.create_claim("bucket")
+    cluster.apply([SECRET, *render(BUCKET)])
+    await_voters(cluster)
+    with Publisher(cluster) as publisher:
+        sync_bucket(cluster)
+        cluster.lose_volume("firemq-0")
+        cluster.reconcile()
+        await_voters(cluster)
+        publisher.progress()
+    sync_bucket(cluster)
+    for name in cluster.names():
+        cluster.lose_volume(name)
+
+    stopped = render(BUCKET | {"stopped": True, "restore": TAKE_OVER})
+    cluster.apply(stopped)
+    assert cluster.run_job(find(stopped, "Job")["spec"]) == 0
+    cluster.apply(render(BUCKET))
+    await_voters(cluster)
+    sync_bucket(cluster)
     publisher.assert_none_lost()
 
 

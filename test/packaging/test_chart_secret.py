@@ -92,3 +92,12 @@ def test_secret_is_generated_once(api: dict[str, Object], path: str, kind: str) 
         kinds = [item["kind"] for item in helm.parse(connected(*flags).stdout)]
         assert "StatefulSet" in kinds
         assert "Secret" not in kinds
+
+
+def test_restore_beside_a_remaining_volume_is_refused(api: dict[str, Object]) -> None:
+    api["/api/v1"]["resources"] += resources("v1", "PersistentVolumeClaim")["resources"]
+    claim = "/api/v1/namespaces/shop/persistentvolumeclaims/data-firemq-2"
+    api[claim] = stub("PersistentVolumeClaim")
+    values = helm.REPO / "test/packaging/values/bucket-role.yaml"
+    done = connected(f"--values={values}", "--set=mode=cluster,replicas=3")
+    assert "the claim data-firemq-2 of the old one exists" in done.stderr

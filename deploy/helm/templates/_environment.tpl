@@ -69,6 +69,16 @@ $(POD_NAME).{{ include "firemq.podService" $root }}.$(POD_NAMESPACE).svc
 {{- if or .Values.definitions.existingSecret .Values.definitions.existingConfigMap }}
 - {name: FIREMQ_IMPORT, value: /run/definitions/definitions.json}
 {{- end }}
+{{- with (.Values.bucket).url }}
+- {name: FIREMQ_BUCKET, value: {{ quote . }}}
+{{- with $.Values.bucket.interval }}
+- {name: FIREMQ_BUCKET_INTERVAL, value: {{ quote . }}}
+{{- end }}
+{{- with $.Values.bucket.keep }}
+- {name: FIREMQ_BUCKET_KEEP, value: {{ quote . }}}
+{{- end }}
+{{- end }}
+{{- include "firemq.bucketAccess" . }}
 {{- with .Values.extraEnv }}
 {{ toYaml . }}
 {{- end }}

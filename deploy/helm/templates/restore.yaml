@@ -1,4 +1,4 @@
-{{- if .Values.restore.archive }}
+{{- if or .Values.restore.archive (and .Values.restore.url (not .Values.restore.ifEmpty)) }}
 {{- $name := include "firemq.name" . }}
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -27,6 +27,23 @@ spec:
     spec:
       {{- include "firemq.pod" . | nindent 6 }}
       restartPolicy: Never
+      {{- if .Values.restore.url }}
+      {{- if (.Values.bucket).role }}
+      serviceAccountName: {{ include "firemq.bucketAccount" . }}
+      {{- end }}
+      containers:
+        {{- include "firemq.bucketRestore" . | nindent 8 }}
+      volumes:
+        - name: data
+          persistentVolumeClaim: {claimName: data-{{ $name }}-0}
+        {{- with (.Values.bucket).caSecret }}
+        - name: bucket-ca
+          secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      {{- else }}
       containers:
         - name: restore
           {{- include "firemq.container" . | nindent 10 }}
@@ -41,4 +58,5 @@ spec:
           persistentVolumeClaim: {claimName: data-{{ $name }}-0}
         - name: backup
           persistentVolumeClaim: {claimName: {{ include "firemq.backupClaim" . | quote }}}
+      {{- end }}
 {{- end }}

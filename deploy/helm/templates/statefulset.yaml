@@ -60,6 +60,13 @@ spec:
             matchLabels:
               {{- include "firemq.selector" . | nindent 14 }}
       {{- end }}
+      {{- if (.Values.bucket).role }}
+      serviceAccountName: {{ include "firemq.bucketAccount" . }}
+      {{- end }}
+      {{- if .Values.restore.ifEmpty }}
+      initContainers:
+        {{- include "firemq.bucketRestore" . | nindent 8 }}
+      {{- end }}
       containers:
         - name: firemq
           {{- include "firemq.container" . | nindent 10 }}
@@ -107,6 +114,9 @@ spec:
             {{- if $definitions }}
             - {name: definitions, mountPath: /run/definitions, readOnly: true}
             {{- end }}
+            {{- if (.Values.bucket).caSecret }}
+            - {name: bucket-ca, mountPath: /run/bucket, readOnly: true}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
@@ -147,6 +157,10 @@ spec:
               - {{ if .Values.definitions.existingSecret }}secret{{ else }}configMap{{ end }}:
                   name: {{ quote $definitions }}
                   items: [{key: {{ quote .Values.definitions.key }}, path: definitions.json}]
+        {{- end }}
+        {{- with (.Values.bucket).caSecret }}
+        - name: bucket-ca
+          secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}
         {{- end }}
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}

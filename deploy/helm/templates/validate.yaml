@@ -89,6 +89,7 @@
   "users\\.loopback_users" "auth.loopbackUsers"
   "cluster\\.(node_name|listen|peers|service|size|first_ordinal)" "mode and replicas"
   "storage\\.(data|ephemeral)" "persistence"
+  "bucket\\.\\w+" "bucket"
   "storage\\.import" "definitions"
   "tls\\.(cert|key|client_ca)" "tls"
   "metrics\\.auth|listeners\\.metrics(_tls)?" "metrics"
