@@ -1,5 +1,6 @@
 // The state of the whole broker.
 import { get } from "./api.js";
+import { bucketCard, bucketStatus } from "./bucket.js";
 import { Chart, drawLengths, drawRates, rangeSelect, window } from "./chart.js";
 import { anchor, badge, bytes, card, compact, duration, facts, fill, h, heading, link, num, plural, rate, table, tile } from "./dom.js";
 import { topFindings } from "./health.js";
@@ -39,6 +40,7 @@ export function overview(ctx) {
   const lengths = new Chart("Queued messages");
   const flow = new Chart("Message rates");
   const machine = card();
+  const backup = h("div", { class: "backup", hidden: true });
   const ports = h("div", {});
   const range = rangeSelect(ctx);
   const churnCharts = [
@@ -49,9 +51,10 @@ export function overview(ctx) {
 
   const refresh = async (signal) => {
     const seconds = Number(range.value);
-    const [o, nodes] = await Promise.all([
+    const [o, nodes, bucket] = await Promise.all([
       get("/overview", { ...window(seconds), columns: "node,cluster_name,product_version,queue_totals,streams,messages_stored,messages_stored_details,message_stats,object_totals,listeners,churn_rates" }, signal),
       ctx.user.monitors ? get("/nodes", { columns: "name,running,mem_used,mem_limit,mem_alarm,disk_free_alarm,disk_free,disk_free_limit,fd_used,fd_total,uptime,db_dir,processors" }, signal) : [],
+      ctx.user.monitors && bucketStatus(signal),
     ]);
     const q = o.queue_totals, m = o.message_stats ?? {}, n = o.object_totals, churn = o.churn_rates ?? {};
     const r = (name) => rate(m[`${name}_details`]?.rate);
@@ -73,6 +76,8 @@ export function overview(ctx) {
     drawRates(flow, m, { publish: "Publish", confirm: "Confirm", deliver_get: "Deliver", ack: "Ack", redeliver: "Redeliver" }, seconds);
     for (const [chart, names] of churnCharts) drawRates(chart, churn, names, seconds);
     fill(machine, h("h2", {}, nodes.length > 1 ? "Nodes" : "Node"), nodes.length > 1 ? table("Nodes", NODES, nodes) : nodes.map(node));
+    backup.hidden = !bucket;
+    fill(backup, bucket && bucketCard(bucket));
     fill(ports, table("Ports", [
       { title: "Protocol", cell: (l) => l.protocol },
       { title: "Address", cell: (l) => l.ip_address },
@@ -85,7 +90,7 @@ export function overview(ctx) {
     title: "Overview", every: 5000, refresh,
     content: [
       heading(h("h1", {}, "Overview"), h("div", { class: "buttons" }, range)),
-      topFindings(ctx), tiles, h("div", { class: "grid two" }, lengths.el, flow.el), counts,
+      topFindings(ctx), tiles, h("div", { class: "grid two" }, lengths.el, flow.el), counts, backup,
       ctx.user.monitors && h("div", { class: "grid two" }, machine, card("Ports", ports)),
       h("div", { class: "grid three" }, churnCharts.map(([chart]) => chart.el)),
     ],

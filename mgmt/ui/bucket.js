@@ -1,0 +1,45 @@
+// The state of continuous backup, on the overview.
+import { get } from "./api.js";
+import { anchor, badge, bytes, card, date, duration, facts, h, num } from "./dom.js";
+
+const COLOURS = { writer: "good", guest: "critical", conflict: "critical" };
+const WARNINGS = {
+  guest: "This broker is not backed up, because the prefix has another broker's restore points.",
+  conflict: "Another broker has written to this prefix, so old restore points are not removed.",
+};
+
+/** Returns null without a bucket. @param {AbortSignal} signal */
+export async function bucketStatus(signal) {
+  try {
+    const status = await get("/bucket", {}, signal);
+    return status.state === "off" ? null : status;
+  } catch (e) {
+    if (e.status === 404) return null; // the leader runs an earlier release
+    throw e;
+  }
+}
+
+/** @param {Record<string, any>} b */
+export function bucketCard(b) {
+  const problems = [
+    WARNINGS[b.state],
+    b.error && `The last upload failed: ${b.error}`,
+    b.cleanup_error && `The last cleanup failed: ${b.cleanup_error}`,
+    b.missing_objects > 0 && `Missing objects: ${num(b.missing_objects)}`,
+    b.damaged_files && `Damaged local files: ${b.damaged_files.join(", ")}`,
+  ].filter(Boolean);
+  return card("Continuous backup",
+    h("p", {}, b.error ? badge("failing", "State", "warn") : badge(b.state, "State", COLOURS[b.state]), " ", b.url),
+    facts([
+      ["Age", b.writer && duration(b.age_seconds * 1000)], // otherwise it counts only from the start
+      ["Interval", `${b.interval_seconds} s`],
+      ["Restore points", b.state === "starting" ? "unknown" : num(b.points)],
+      ["Kept for", duration(b.keep_seconds * 1000)],
+      ["Oldest", b.oldest_point && date(b.oldest_point)],
+      ["Newest", b.newest_point && date(b.newest_point)],
+      ["Stored", b.writer && bytes(b.stored_bytes)],
+      ["Pending", b.writer && bytes(b.pending_bytes)],
+    ]),
+    problems.map((text) => h("p", {}, text)),
+    problems.length > 0 && h("p", {}, anchor("Show causes and fixes", "health")));
+}
