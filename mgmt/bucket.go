@@ -72,10 +72,20 @@ func (r *request) awaitBucket(name string, operation func(Bucket, context.Contex
 	switch {
 	case ctx.Err() != nil: // carryOut replaces this if the tenure has ended
 		return failed(fasthttp.StatusGatewayTimeout, "still_running", fmt.Sprintf(
-			"the %s is still running after %s, with %s left to upload; it continues, see firemq ctl bucket status",
-			name, count(seconds, "second", "seconds"), bytesText(uint64(status.PendingBytes))))
+			"the %s is still running after %s%s; it continues, see firemq ctl bucket status",
+			name, count(seconds, "second", "seconds"), leftToUpload(status.PendingBytes)))
+	case status.State == api.BucketStandby:
+		return r.unavailable("the cluster's leader is changing; retry")
 	case name == "sync" && status.State == api.BucketGuest:
 		return failed(fasthttp.StatusConflict, "not_writer", fmt.Sprintf("bucket %s failed: %v", name, err))
 	}
 	return failed(fasthttp.StatusBadGateway, "bucket_error", fmt.Sprintf("bucket %s failed: %v", name, err))
+}
+
+// leftToUpload returns a clause about the pending bytes, unless they are too few to explain a delay.
+func leftToUpload(pending int64) string {
+	if pending < 1<<20 {
+		return ""
+	}
+	return fmt.Sprintf(", with %s left to upload", bytesText(uint64(pending)))
 }

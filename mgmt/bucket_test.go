@@ -69,6 +69,8 @@ func TestBucketOperations(t *testing.T) {
 	follower.responds("POST /bucket/sync", nil, 502, "access denied")
 	lead(fakeBucket{status: api.BucketStatus{State: api.BucketGuest}, err: errors.New("a guest")})
 	follower.responds("POST /bucket/sync", nil, 409, "a guest")
+	lead(fakeBucket{status: api.BucketStatus{State: api.BucketStandby}, err: errors.New("not the leader")})
+	follower.responds("POST /bucket/sync", nil, 503)
 
 	hung := fakeBucket{status: writer, waiting: make(chan struct{}, 1)}
 	leader := lead(hung)

@@ -319,7 +319,8 @@ func TestClusterHealth(t *testing.T) {
 	m.responds(critical, nil, 503)
 	m.responds("GET /health/checks/alarms", nil, 503, "firemq@c")
 	m.responds("GET /health/checks/local-alarms", nil, 200)
-	for _, code := range []string{"node-behind", "node-damaged", "node-recovered", "disk-alarm", "mixed-versions", "mixed-compatibility"} {
+	m.change(func() { c.Bucket = "s3://acme/mq" })
+	for _, code := range []string{"node-behind", "node-damaged", "node-recovered", "disk-alarm", "mixed-versions", "mixed-compatibility", "mixed-buckets"} {
 		m.finding("cluster-"+code, "firemq@c")
 	}
 

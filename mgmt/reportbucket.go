@@ -35,11 +35,11 @@ func (d *doctor) bucket() {
 	switch {
 	case b.Error != "":
 		d.node(api.Warning, "bucket-failing", "The broker cannot write restore points.",
-			fmt.Sprintf("The last attempt failed: %s. The backup is %s behind.", strings.TrimSuffix(b.Error, "."), lasted(age)),
+			fmt.Sprintf("The last attempt failed: %s. The backup is at least %s behind.", strings.TrimSuffix(b.Error, "."), lasted(age)),
 			"Repair the object store or correct the bucket settings. The broker retries automatically.")
 	case b.State != api.BucketGuest && age > 2*interval+uploadAllowance:
 		d.node(api.Warning, "bucket-stale", "The continuous backup lacks recent changes.",
-			fmt.Sprintf("It is %s behind at an interval of %s, with %s left to upload.", lasted(age), interval, bytesText(uint64(b.PendingBytes))),
+			fmt.Sprintf("It is at least %s behind at an interval of %s%s.", lasted(age), interval, leftToUpload(b.PendingBytes)),
 			"Wait if this is the first upload of a large backlog. Otherwise check the object store and the bandwidth to it.")
 	}
 	if b.CleanupError != "" {
@@ -55,6 +55,6 @@ func (d *doctor) bucket() {
 	if len(b.DamagedFiles) > 0 {
 		d.node(api.Critical, "bucket-local-damage", "The backup found damaged files on the broker's disk.",
 			fmt.Sprintf("These files have wrong checksums: %s.", strings.Join(b.DamagedFiles, ", ")),
-			`Check the disk, and run "firemq doctor" on the stopped broker. If messages are lost, restore an earlier point before it expires.`)
+			`Check the disk, and run "firemq doctor" on the stopped broker. New restore points can have the same damage.`)
 	}
 }

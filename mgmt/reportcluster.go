@@ -1,6 +1,7 @@
 package mgmt
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -56,6 +57,7 @@ func (d *doctor) cluster() {
 			fmt.Sprintf("%d of %d voters are reachable. Confirms need %d that are up to date.", online, voters, voters/2+1),
 			"Restore or add nodes before you stop any. Run \"firemq cluster status\" for details.")
 	}
+	ownBucket := strings.TrimSuffix(d.s.bucketStatus().URL, "/")
 	for _, n := range c.Nodes {
 		found := func(severity, code, summary, cause, action string) {
 			d.find(api.Finding{
@@ -155,6 +157,12 @@ func (d *doctor) cluster() {
 			found(api.Warning, "cluster-mixed-compatibility", "The node follows another RabbitMQ release than the leader.",
 				fmt.Sprintf("It follows %s, and the leader follows %s. A failover to it changes priorities, delivery limits and consumer timeouts.", seriesOf(&n), own),
 				"Give all nodes the same --rabbitmq-compatibility.")
+		}
+		if n.Version != "" && strings.TrimSuffix(n.Bucket, "/") != ownBucket {
+			found(api.Warning, "cluster-mixed-buckets", "The node and the leader differ in their bucket for continuous backup.",
+				fmt.Sprintf("It has %s, and the leader has %s. Only the leader writes restore points.",
+					cmp.Or(n.Bucket, "no bucket"), cmp.Or(ownBucket, "no bucket")),
+				"Give all nodes the same --bucket.")
 		}
 		if n.Version != "" && n.Version != d.s.opt.Version {
 			found(api.Note, "cluster-mixed-versions", "The node's version differs from the leader's.",

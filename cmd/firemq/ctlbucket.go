@@ -83,7 +83,7 @@ func (x *ctl) confirmTakeOver() error {
 	if b.State == api.BucketOff {
 		return errors.New("continuous backup is off: start the broker with --bucket")
 	}
-	fmt.Fprintf(x.t.err, takeOverEffect+"\nTake over %s? [y/N] ", age(int64(b.KeepSeconds*1000)), printable(b.URL))
+	fmt.Fprintf(x.t.err, takeOverEffect+"\nTake over %s? [y/N] ", shortDuration(b.KeepSeconds), printable(b.URL))
 	answer, _ := bufio.NewReader(x.t.in).ReadString('\n') // no answer declines
 	if !slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(answer))) {
 		return errors.New("nothing was changed: answer yes, or use --yes")
@@ -107,10 +107,13 @@ func (x *ctl) showBucket(b api.BucketStatus, err error) error {
 	case b.State == api.BucketOff:
 		return x.say("continuous backup is off: start the broker with --bucket")
 	}
-	duration := func(seconds float64) string { return age(int64(seconds * 1000)) }
-	points, missing := "none", ""
+	var points, lag, size, missing string
+	if b.Writer != "" { // otherwise the age counts only from the start, and the size is not known
+		lag = age(int64(b.AgeSeconds * 1000))
+		size = fmt.Sprintf("%s stored, %s pending", byteSize(b.StoredBytes), byteSize(b.PendingBytes))
+	}
 	if b.Points > 0 {
-		points = fmt.Sprintf("%d, from %s to %s", b.Points, b.OldestPoint.UTC().Format(time.RFC3339), b.NewestPoint.UTC().Format(time.RFC3339))
+		points = fmt.Sprintf("%d, from %s to %s", b.Points, pointTime(b.OldestPoint), pointTime(b.NewestPoint))
 	}
 	if b.MissingObjects > 0 {
 		missing = count(b.MissingObjects, "object") + "; see firemq bucket verify"
@@ -121,10 +124,10 @@ func (x *ctl) showBucket(b api.BucketStatus, err error) error {
 		{"State", cmp.Or(bucketStates[b.State], b.State)},
 		{"Writer", b.Writer},
 		{"Other writer", b.OtherWriter},
-		{"Schedule", fmt.Sprintf("every %s, kept for %s", duration(b.IntervalSeconds), duration(b.KeepSeconds))},
+		{"Schedule", fmt.Sprintf("every %s, kept for %s", shortDuration(b.IntervalSeconds), shortDuration(b.KeepSeconds))},
 		{"Points", points},
-		{"Age", duration(b.AgeSeconds)},
-		{"Size", fmt.Sprintf("%.1f MiB stored, %.1f MiB pending", float64(b.StoredBytes)/(1<<20), float64(b.PendingBytes)/(1<<20))},
+		{"Age", lag},
+		{"Size", size},
 		{"Error", b.Error},
 		{"Cleanup error", b.CleanupError},
 		{"Missing", missing},
@@ -135,4 +138,10 @@ func (x *ctl) showBucket(b api.BucketStatus, err error) error {
 		}
 	}
 	return w.Flush()
+}
+
+// shortDuration returns "24h" and not "24h0m0s".
+func shortDuration(seconds float64) string {
+	d := time.Duration(seconds * float64(time.Second)).Round(time.Millisecond)
+	return strings.NewReplacer("h0m0s", "h", "m0s", "m").Replace(d.String())
 }

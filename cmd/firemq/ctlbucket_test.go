@@ -33,7 +33,7 @@ func TestCtlBucket(t *testing.T) {
 		{guest.URL, "sync --timeout 1h", "", 0, "s3://acme/mq", "/api/bucket/sync?timeout=3600"},
 		{guest.URL, "sync --timeout 0", "", 2, "between 1s and 24h", ""},
 		{guest.URL, "take-over", "", 1, "use --yes", ""},
-		{guest.URL, "take-over", "y\n", 0, "expire\nafter 2h", "/api/bucket/take-over?timeout=600"},
+		{guest.URL, "take-over", "y\n", 0, "expire\nafter 2h,", "/api/bucket/take-over?timeout=600"},
 		{guest.URL, "take-over --yes", "", 0, "s3://acme/mq", "/api/bucket/take-over?timeout=600"},
 		{older.URL, "status", "", 1, "upgrade it", ""},
 		{off, "status", "", 0, "with --bucket", ""},

@@ -356,7 +356,7 @@ func writeBanner(w io.Writer, s broker, o server.Options, took time.Duration) {
 		line("Data", "%s (%s)", o.Data, text)
 	}
 	if o.Bucket.URL != "" { // a valid URL has no credentials
-		line("Bucket", "%s (a restore point every %s)", o.Bucket.URL, o.Bucket.Interval)
+		line("Bucket", "%s (a restore point every %s)", o.Bucket.URL, shortDuration(o.Bucket.Interval.Seconds()))
 	}
 	if o.NoLinks {
 		line("Links", "shovels and federation links are disabled")
