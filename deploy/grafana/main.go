@@ -210,6 +210,21 @@ var rows = []row{
 			{"segments {{instance}}", `firemq_journal_segments{i}`},
 		}},
 	}},
+	{"Continuous backup", []panel{
+		{line, "Backup age", seconds, "The changes of this period would be lost together with all disks", []query{
+			{"age {{instance}}", `firemq_bucket_age_seconds{i}`},
+			{"interval {{instance}}", `firemq_bucket_interval_seconds{i}`},
+		}},
+		{line, "Backup size", bytesIn, "", []query{
+			{"stored {{instance}}", `firemq_bucket_stored_bytes{i}`},
+			{"pending {{instance}}", `firemq_bucket_pending_bytes{i}`},
+		}},
+		{line, "Uploaded", bytesPS, "", one("{{instance}}", `rate(firemq_bucket_uploaded_bytes_total{i}[$__rate_interval])`)},
+		{line, "Bucket requests", rate, "", []query{
+			{"{{operation}}", `sum by (operation) (rate(firemq_bucket_requests_total{i}[$__rate_interval]))`},
+			{"failed", `sum(rate(firemq_bucket_request_failures_total{i}[$__rate_interval]))`},
+		}},
+	}},
 	{"Cluster", []panel{
 		{line, "Leader", count, "1 on the leader. A standalone broker always leads.", one("{{instance}}",
 			`firemq_cluster_is_leader{i}`)},

@@ -183,6 +183,66 @@ groups:
           summary: "Retained MQTT messages {{ with $labels.vhost }}in vhost {{ . }} {{ end }}on {{ $labels.instance }} use {{ $value | humanizePercentage }} of their quota"
           runbook_url: https://github.com/firemq/firemq/blob/main/docs/mqtt.md#limits
 
+      # Continuous backup. Followers report only their state and their counters.
+
+      - alert: FireMQBucketStale
+        # An idle broker writes few points, so this uses the age and not the newest point's time.
+        expr: >-
+          firemq_bucket_age_seconds > 2 * firemq_bucket_interval_seconds + 60
+          unless on (instance) firemq_bucket_state{state="guest"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The continuous backup of {{ $labels.instance }} is at least {{ $value | humanizeDuration }} behind"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#continuous-backup-fails
+
+      - alert: FireMQBucketGuest
+        expr: firemq_bucket_state{state="guest"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is not backed up, because its bucket has another broker's restore points"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#continuous-backup-fails
+
+      - alert: FireMQBucketConflict
+        expr: firemq_bucket_state{state="conflict"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "Another broker has written to the bucket prefix of {{ $labels.instance }}"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#continuous-backup-fails
+
+      - alert: FireMQBucketNotOnLeader
+        expr: >-
+          firemq_bucket_state{state="standby"} == 1 and on (instance) firemq_cluster_has_leader == 1
+          unless on (job, url_hash) firemq_bucket_state{state!="standby"} == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a bucket that its cluster's leader does not use"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#continuous-backup-fails
+
+      - alert: FireMQBucketCleanupFailing
+        # Cleanup is hourly, so a single failure does not match.
+        expr: firemq_bucket_cleanup_failing == 1
+        for: 90m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot remove old restore points, so its bucket grows"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#continuous-backup-fails
+
+      - alert: FireMQBucketObjectsMissing
+        expr: firemq_bucket_missing_objects > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Restore points of {{ $labels.instance }} lack {{ $value }} objects"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#continuous-backup-fails
+
+      - alert: FireMQBucketLocalDamage
+        expr: firemq_bucket_local_damage == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The continuous backup found damaged files on the disk of {{ $labels.instance }}"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#continuous-backup-fails
+
       # Security
 
       - alert: FireMQCertificateExpiring

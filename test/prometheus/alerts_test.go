@@ -103,7 +103,7 @@ func reports(t *testing.T, b *brokertest.Broker, code, cause string) {
 // startHealthy starts a broker on which clients use every protocol until the test ends.
 func startHealthy(t *testing.T) *site {
 	t.Helper()
-	s := startSite(t, 90*day)
+	s := startSite(t, 90*day, "--bucket", "file://"+t.TempDir())
 	secure, err := amqp.DialTLS("amqps://guest:guest@"+s.Addr("amqps"), &tls.Config{InsecureSkipVerify: true})
 	must.Succeed(t, err)
 	t.Cleanup(func() { secure.Close() })
@@ -159,6 +159,7 @@ func TestHealthyBrokerRaisesNoAlert(t *testing.T) {
 		`rate(firemq_federation_link_forwarded_total[2s]) > 0`,
 		`count(firemq_certificate_expiry_timestamp_seconds) == 3`,
 		`firemq_auth_backend_up == 1`,
+		`firemq_bucket_points > 0`,
 		`firemq_queue_messages_ready{queue="archive"} offset 6s > 10000`, // three of the rules' windows have passed
 	} {
 		p.await(t, expr)
