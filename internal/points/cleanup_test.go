@@ -162,8 +162,12 @@ func TestWriterWithoutAPointRemovesOnlyItsOwnUploads(t *testing.T) {
 		n.set("journal/2.seg", "orphan")
 		n.start().remove("journal/2.seg")
 		want(t, "orphans", len(n.keysWith("orphan")), 1)
+		n.set("journal/3.seg", strings.Repeat("m", packBelow))
+		elapse(time.Minute)
+		needed := n.keysWith("mmm")[0]
 		elapse(3 * time.Hour)
 		want(t, "orphans", len(n.keysWith("orphan")), 0)
+		want(t, "the upload of a local file exists", n.store.Objects()[needed] != nil, true)
 		for key := range before {
 			want(t, key+" exists", n.store.Objects()[key] != nil, true)
 		}

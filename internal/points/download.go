@@ -45,11 +45,21 @@ func totalLength(parts []part) (bytes int64) {
 	return bytes
 }
 
+// checksumError has the parts of one object that are damaged.
+type checksumError struct{ parts []part }
+
+func (e *checksumError) Error() string {
+	return fmt.Sprintf("%v: its part of %s has a wrong checksum", bucket.ErrCorrupt, e.parts[0].name)
+}
+
+func (e *checksumError) Unwrap() error { return bucket.ErrCorrupt }
+
 // fetch passes the content of each part of a group to store, and then verifies it. After a wrong
 // checksum, the client of the bucket may repeat the whole group.
 func fetch(ctx context.Context, from bucket.Store, group []part, store func(part, io.Reader) error) error {
 	first, last := group[0], group[len(group)-1]
 	return from.Get(ctx, first.Object, first.Offset, last.Offset+last.Length-first.Offset, func(r io.Reader) error {
+		var damaged []part
 		at := first.Offset
 		for _, p := range group {
 			if _, err := io.CopyN(io.Discard, r, p.Offset-at); err != nil {
@@ -60,9 +70,12 @@ func fetch(ctx context.Context, from bucket.Store, group []part, store func(part
 				return err
 			}
 			if sum.Sum32() != p.Sum {
-				return fmt.Errorf("%w: its part of %s has a wrong checksum", bucket.ErrCorrupt, p.name)
+				damaged = append(damaged, p)
 			}
 			at = p.Offset + p.Length
+		}
+		if len(damaged) > 0 {
+			return &checksumError{damaged}
 		}
 		return nil
 	})

@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"io/fs"
 	"slices"
+	"time"
 
 	"github.com/firemq/firemq/internal/vfs"
 )
@@ -41,6 +42,8 @@ type ownership struct {
 	Sequence int64  `json:"sequence"`           // the last one used
 	Cleaned  int64  `json:"cleaned"`            // the sequence of the last cleanup
 	Acquired int64  `json:"acquired,omitempty"` // the points up to this sequence may be another directory's
+
+	Point time.Time `json:"point,omitzero"` // the time of the newest point before the last upload
 }
 
 // takeOver makes everything in the bucket known.

@@ -129,15 +129,13 @@ func (s *session) checkObjects(ctx context.Context, h *History) (objectListing, 
 // now returns the current time as a sequence.
 func (s *session) now() int64 { return s.origin + time.Since(s.opened).Milliseconds() }
 
-// claim records a new sequence in the data directory. update may be nil.
+// claim records a new sequence in the data directory, together with the changes of update.
 func (s *session) claim(update func(*ownership)) (int64, error) {
 	s.claiming.Lock()
 	defer s.claiming.Unlock()
 	s.owner.Sequence = max(s.owner.Sequence+1, s.now())
 	s.owner.Known.add(s.writer, s.owner.Sequence)
-	if update != nil {
-		update(&s.owner)
-	}
+	update(&s.owner)
 	return s.owner.Sequence, s.owner.save(s.FS, s.OwnerFile)
 }
 
@@ -240,7 +238,11 @@ func (s *session) sendGaps(disk *local) (int64, error) {
 	limiter.Go(func() { u.limitPins(done) })
 	defer limiter.Wait()
 	defer close(done)
-	sequence, err := s.claim(nil)
+	sequence, err := s.claim(func(o *ownership) {
+		if s.published != nil {
+			o.Point = s.last.Time
+		}
+	})
 	if err != nil {
 		return 0, err
 	}

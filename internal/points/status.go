@@ -20,7 +20,7 @@ type Status struct {
 
 	Points                    int
 	OldestPoint, NewestPoint  time.Time
-	Age                       time.Duration // since the bucket last had everything, or since Start
+	Age                       time.Duration // since the bucket last had everything; an estimate before the first point
 	PendingBytes, StoredBytes int64
 
 	Error, CleanupError string

@@ -2,6 +2,7 @@ package points
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -154,16 +155,14 @@ func (h *History) findDamage(ctx context.Context, parts []part, o VerifyOptions)
 		if !isUnusable(err) {
 			return err
 		}
-		// A point that needs only the other parts of the object is intact.
-		for _, p := range groups[i] {
-			err := fetch(ctx, h.store, []part{p}, discard)
-			if isUnusable(err) {
-				mu.Lock()
-				damaged[p] = err
-				mu.Unlock()
-			} else if err != nil {
-				return err
-			}
+		affected := groups[i]
+		if checksum, ok := errors.AsType[*checksumError](err); ok {
+			affected = checksum.parts // a point that needs only the other parts is intact
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		for _, p := range affected {
+			damaged[p] = err
 		}
 		return nil
 	})

@@ -183,7 +183,8 @@ func (w *Writer) serve(ctx context.Context) time.Duration {
 // ErrGuest reports that the prefix belongs to another broker.
 var ErrGuest = errors.New("this broker writes no backup, because the prefix has the restore points of another broker")
 
-const guestFix = `use another prefix, or stop that broker and run "firemq ctl bucket take-over"`
+const guestFix = `if this broker has lost its data, stop it and run "firemq restore"; ` +
+	`otherwise use another prefix, or stop the other broker and run "firemq ctl bucket take-over"`
 
 func (w *Writer) attempt(ctx context.Context, takeOver bool) error {
 	if err := ctx.Err(); err != nil {
@@ -258,6 +259,9 @@ func (w *Writer) setError(err error) {
 // record updates the status with the result of an attempt, and returns the time until the next one.
 func (w *Writer) record(began time.Time, err error) time.Duration {
 	if err != nil && !errors.Is(err, ErrGuest) {
+		if w.retryPause == 0 && (w.session == nil || w.session.published == nil) {
+			w.inheritAge()
+		}
 		w.setError(err)
 		w.retryPause = min(max(2*w.retryPause, minRetryPause), maxRetryPause)
 		return w.retryPause
@@ -273,6 +277,18 @@ func (w *Writer) record(began time.Time, err error) time.Duration {
 	// The next upload probably takes as long, and should end an interval after this capture.
 	took := time.Since(began)
 	return max(w.o.Interval-2*took, w.o.Interval/2-took, min(w.o.Interval/2, minRetryPause))
+}
+
+// inheritAge keeps a restart or failover during an outage from resolving the alert on the age.
+func (w *Writer) inheritAge() {
+	owner, _ := readOwnership(w.o.FS, w.o.OwnerFile) // the attempt has reported an error
+	if owner.Point.IsZero() {
+		return
+	}
+	age := w.o.Now().Sub(owner.Point)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.current = time.Now().Add(-max(age, time.Since(w.current)))
 }
 
 // startCleanups runs them on their own goroutine, because one can take many intervals.

@@ -156,6 +156,8 @@ func TestPinsEndWhileTheStoreHangs(t *testing.T) {
 			before := time.Now()
 			n.restart()
 			want(t, "time for a restart", time.Since(before), 0)
+			elapse(time.Minute)
+			want(t, "the age continues", n.status().Age > status.Age, true)
 			n.hook.Store(nil)
 			elapse(time.Minute + maxRetryPause)
 			want(t, "error", n.status().Error, "")

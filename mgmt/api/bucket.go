@@ -15,7 +15,7 @@ type BucketStatus struct {
 	OldestPoint time.Time `json:"oldest_point,omitzero"`
 	NewestPoint time.Time `json:"newest_point,omitzero"`
 	// AgeSeconds is the time since the bucket last had all of this broker's data. An idle broker
-	// writes no points, but its age stays below the interval. Without a point, it counts from the start.
+	// writes no points, but its age stays below the interval. It is an estimate just after a start.
 	AgeSeconds   float64 `json:"age_seconds"`
 	PendingBytes int64   `json:"pending_bytes"` // that the latest attempt has yet to upload
 	StoredBytes  int64   `json:"stored_bytes"`
