@@ -108,7 +108,7 @@ func (x *ctl) showBucket(b api.BucketStatus, err error) error {
 		return x.say("continuous backup is off: start the broker with --bucket")
 	}
 	var points, lag, size, missing string
-	if b.Writer != "" { // otherwise the age counts only from the start, and the size is not known
+	if b.Writer != "" { // otherwise the age is an estimate, and the size is not known
 		lag = age(int64(b.AgeSeconds * 1000))
 		size = fmt.Sprintf("%s stored, %s pending", byteSize(b.StoredBytes), byteSize(b.PendingBytes))
 	}

@@ -31,7 +31,7 @@ export function bucketCard(b) {
   return card("Continuous backup",
     h("p", {}, b.error ? badge("failing", "State", "warn") : badge(b.state, "State", COLOURS[b.state]), " ", b.url),
     facts([
-      ["Age", b.writer && duration(b.age_seconds * 1000)], // otherwise it counts only from the start
+      ["Age", b.writer && duration(b.age_seconds * 1000)], // otherwise it is an estimate
       ["Interval", `${b.interval_seconds} s`],
       ["Restore points", b.state === "starting" ? "unknown" : num(b.points)],
       ["Kept for", duration(b.keep_seconds * 1000)],
