@@ -11,7 +11,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
-// Config names a store and the credentials for it. A directory takes only URL.
+// Config names a store and the credentials for it. A directory needs only URL.
 type Config struct {
 	URL         string // s3://BUCKET/PREFIX or file:///PATH
 	Endpoint    string // http(s)://HOST:PORT, or empty for AWS
@@ -58,11 +58,10 @@ func (c Config) Validate() error {
 	}
 	keys := c.AccessKey + c.SecretKey + c.SessionToken
 	switch {
-	case at.directory != "" && c != Config{URL: c.URL}:
-		return errors.New("a file:// bucket takes no endpoint, region, CA file, credentials or KMS key; " +
-			"remove these settings and their FIREMQ_BUCKET_* variables")
+	case at.directory != "" && c.KMSKey != "":
+		return errors.New("a file:// bucket takes no KMS key; remove --bucket-kms-key, and encrypt the volume instead")
 	case at.directory != "":
-		return nil
+		return nil // the environment can have the settings of an S3 store too
 	case c.Credentials != "" && c.Credentials != "role":
 		return errors.New("invalid --bucket-credentials; use static or role")
 	case c.Credentials == "role" && keys != "":

@@ -9,7 +9,7 @@ import (
 func TestValidate(t *testing.T) {
 	const url = "s3://acme/mq"
 	for c, want := range map[Config]string{
-		{URL: "file:///var/a@b", Credentials: "static"}:                    "",
+		{URL: "file:///var/a@b", AccessKey: "exported"}:                    "",
 		{URL: "s3://acme", Credentials: "role"}:                            "",
 		{URL: url + "/", AccessKey: "a", SecretKey: "b", Endpoint: "h:90"}: "",
 

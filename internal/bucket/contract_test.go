@@ -64,7 +64,7 @@ func testFailedPut(t *testing.T, s bucket.Store) {
 		}
 		wantIs(t, s.Put(t.Context(), "data/a", body), errCallback)
 	}
-	for _, written := range [][]byte{content[:9], content[:11], content[1:11]} {
+	for _, written := range [][]byte{content[:9], content[:11]} {
 		body := bucket.Bytes(content[:10])
 		body.Write = bucket.Bytes(written).Write
 		wantFailure(t, s.Put(t.Context(), "data/a", body), "does not match")

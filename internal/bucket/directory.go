@@ -1,8 +1,6 @@
 package bucket
 
 import (
-	"bytes"
-	"crypto/md5"
 	"errors"
 	"fmt"
 	"io"
@@ -31,6 +29,7 @@ type directory struct {
 	swept time.Time
 }
 
+// put does not verify the MD5, because the content crosses no network.
 func (d *directory) put(a *attempt, key string, body Body, content io.Reader) (err error) {
 	defer explainFile(&err)
 	name, err := d.path(key)
@@ -43,17 +42,13 @@ func (d *directory) put(a *attempt, key string, body Body, content io.Reader) (e
 	}
 	defer os.Remove(f.Name())
 	defer f.Close()
-	sum := md5.New()
 	for left := body.Size; left >= 0; left -= syncBytes {
-		if _, err := io.CopyN(io.MultiWriter(f, sum), content, min(left, syncBytes)); err != nil {
+		if _, err := io.CopyN(f, content, min(left, syncBytes)); err != nil {
 			return err
 		}
 		if err := f.Sync(); err != nil {
 			return err
 		}
-	}
-	if !bytes.Equal(sum.Sum(nil), body.MD5[:]) {
-		return errors.New("the content does not match its MD5")
 	}
 	if err := errors.Join(f.Close(), a.ctx.Err()); err != nil {
 		return err

@@ -37,6 +37,9 @@ func TestRetries(t *testing.T) {
 		if c.Stats() != want || f.Stats() != want {
 			t.Errorf("the client counts %+v and the server %+v, want %+v", c.Stats(), f.Stats(), want)
 		}
+		body := bucket.Bytes(content)
+		body.MD5[0]++
+		wantFailure(t, c.Put(t.Context(), "data/b", body), "does not match its MD5")
 		f.SetFault(buckettest.ShortGet)
 		err := c.Get(t.Context(), "data/a", 0, 10, func(r io.Reader) error {
 			io.Copy(io.Discard, r)

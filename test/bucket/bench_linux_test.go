@@ -75,6 +75,7 @@ func BenchmarkBusy(b *testing.B) {
 func BenchmarkIdle(b *testing.B) {
 	server, store := simulatedStore(b)
 	broker := startWithBacklog(b, backedUp(b, store, interval.String()))
+	time.Sleep(10 * time.Second) // the broker still writes shortly after a load
 	syncPoint(b, broker)
 	before := server.Stats()
 	time.Sleep(2 * *duration) // the measured period
@@ -112,14 +113,15 @@ func send(b *testing.B, broker *brokertest.Broker, queue string, count int, gap 
 	go func() {
 		for n := range count {
 			time.Sleep(time.Until(due(n))) // sets the rate
-			if ch.Publish("", queue, false, false, message) != nil {
+			if err := ch.Publish("", queue, false, false, message); err != nil {
 				return // the confirms end too
 			}
 		}
 	}()
 	latencies := make([]time.Duration, count)
 	for n := range latencies {
-		if !(<-confirms).Ack {
+		confirm := <-confirms
+		if !confirm.Ack {
 			b.Fatalf("message %d was not confirmed", n)
 		}
 		latencies[n] = time.Since(due(n))

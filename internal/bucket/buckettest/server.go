@@ -219,7 +219,8 @@ func (s *Server) put(x *exchange) {
 		return
 	}
 	content := make([]byte, x.r.ContentLength)
-	if x.pace(content, func(p []byte) (int, error) { return io.ReadFull(x.r.Body, p) }) != nil {
+	err := x.pace(content, func(p []byte) (int, error) { return io.ReadFull(x.r.Body, p) })
+	if err != nil {
 		x.fail(http.StatusBadRequest, "IncompleteBody")
 		return
 	}
