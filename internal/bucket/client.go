@@ -17,7 +17,7 @@ import (
 const (
 	maxRequests  = 10 // at once; further calls wait
 	maxAttempts  = 5
-	maxStalls    = 3 // attempts of one call that may time out
+	maxCostly    = 3 // attempts of one call that may time out or download wrong content
 	stallTimeout = 10 * time.Second
 	firstBackoff = 200 * time.Millisecond // doubles with each attempt
 	maxObject    = 5 << 30                // S3's limit for one PUT
@@ -231,7 +231,7 @@ func (c *Client) retry(ctx context.Context, operation, key string, requests *ato
 	failed := func(err error) error {
 		return fmt.Errorf("%s %s/%s: %w", operation, c.url, key, err)
 	}
-	stalls := 0
+	costly := 0
 	for n := 1; ctx.Err() == nil && c.closed.Err() == nil; n++ {
 		requests.Add(1)
 		err := c.attempt(ctx, try)
@@ -242,12 +242,15 @@ func (c *Client) retry(ctx context.Context, operation, key string, requests *ato
 			break
 		}
 		c.failures.Add(1)
-		if errors.Is(err, errStalled) {
-			stalls++
+		if errors.Is(err, errStalled) || errors.Is(err, ErrCorrupt) {
+			costly++
 		}
 		// Without unwrapping, because a callback can return the final error of another call.
-		if _, again := err.(transient); !again || n == maxAttempts || stalls == maxStalls {
+		if _, again := err.(transient); !again || n == maxAttempts || costly == maxCostly {
 			return failed(err)
+		}
+		if errors.Is(err, ErrCorrupt) {
+			continue // a pause does not help, and a caller can have many damaged ranges to check
 		}
 		backoff := firstBackoff << (n - 1)
 		select {

@@ -33,7 +33,7 @@ func TestRetries(t *testing.T) {
 		must.Succeed(t, put(t.Context(), c))
 		f.SetFault(buckettest.CorruptGet)
 		wantIs(t, get(t.Context(), c, "data/a", 0, content[:10]), bucket.ErrCorrupt)
-		want := bucket.Stats{Puts: 1, Gets: 5, Failures: 5, Uploaded: int64(len(content)), Downloaded: 50}
+		want := bucket.Stats{Puts: 1, Gets: 3, Failures: 3, Uploaded: int64(len(content)), Downloaded: 30}
 		if c.Stats() != want || f.Stats() != want {
 			t.Errorf("the client counts %+v and the server %+v, want %+v", c.Stats(), f.Stats(), want)
 		}
