@@ -7,9 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/internal/must"
 )
 
 const (
@@ -77,6 +80,39 @@ func (h *churn) check(n *node) error {
 		}
 	}
 	return err
+}
+
+// span returns the lowest and the highest number among the broker's objects.
+func (h *churn) span(n *node) (first, last int) {
+	n.c.await("the churn has deleted an object of "+h.list, func() error {
+		names, err := h.existing(n)
+		var numbers []int
+		for _, name := range names {
+			numbers = append(numbers, must.Get(strconv.Atoi(strings.TrimPrefix(name, churnPrefix)))(n.c))
+		}
+		if len(numbers) == 0 || slices.Min(numbers) == 0 {
+			return errors.Join(err, fmt.Errorf("the objects are %v", names))
+		}
+		first, last = slices.Min(numbers), slices.Max(numbers)
+		return nil
+	})
+	return first, last
+}
+
+// savepoint returns a function that checks a cluster that was restored to a later moment, and lets
+// the stopped client continue from there.
+func (h *churn) savepoint(c *campaign) (rewind func()) {
+	savedFirst, savedLast := h.span(c.healthy())
+	return func() {
+		leader := c.healthy()
+		first, last := h.span(leader)
+		// At both times, one request may have been unacknowledged.
+		if first < savedFirst-1 || last < savedLast-1 || first > h.deleted+1 || last-first+1 < churnKept {
+			c.Fatalf("loss: the restored %s has the objects %d to %d, but had %d to %d before the point", h.list, first, last, savedFirst, savedLast)
+		}
+		h.deleted, h.created = first, last
+		c.await("the restored objects have no gap", func() error { return h.check(leader) })
+	}
 }
 
 // createQueue leaves a bound queue that collects messages until it is deleted. The connection is cut

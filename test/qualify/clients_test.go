@@ -33,6 +33,7 @@ type clients struct {
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 	errors  *clientErrors
+	loops   []func() // of all clients, for resume
 }
 
 // clientErrors has the last error of each client. Errors are expected, but explain a lack of service.
@@ -48,7 +49,7 @@ func (e *clientErrors) newClients() *clients {
 
 // run keeps a client connected, and tries the nodes in turn.
 func (g *clients) run(name string, nodes []*node, f client) {
-	g.running.Go(func() {
+	loop := func() {
 		attempt := len(name) // spreads the clients over the nodes
 		for range ticks(g.ctx) {
 			attempt++
@@ -60,7 +61,18 @@ func (g *clients) run(name string, nodes []*node, f client) {
 				g.errors.record(name, n, err)
 			}
 		}
-	})
+	}
+	g.loops = append(g.loops, loop)
+	g.running.Go(loop)
+}
+
+// resume starts the clients again after stop.
+func (g *clients) resume(t testing.TB) {
+	g.ctx, g.cancel = context.WithCancel(context.Background())
+	t.Cleanup(g.cancel)
+	for _, loop := range g.loops {
+		g.running.Go(loop)
+	}
 }
 
 func (g *clients) stop(t testing.TB) {

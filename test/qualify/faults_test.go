@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/bucket/buckettest"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -27,7 +28,7 @@ type fault struct {
 	outage bool
 }
 
-// The cluster is healthy before each of these. None exceeds what its majority must tolerate.
+// The cluster is healthy before each of these. Only the last exceeds what its majority must tolerate.
 var clusterFaults = []fault{
 	{name: "kill", inject: kill},
 	{name: "terminate", inject: terminate},
@@ -52,6 +53,10 @@ var clusterFaults = []fault{
 	{name: "transfer leadership", inject: transferLeadership},
 	{name: "drain", inject: drain},
 	{name: "backup", inject: backUp},
+	{name: "hung bucket", inject: failBucket(buckettest.Hang)},
+	{name: "unavailable bucket", inject: failBucket(buckettest.Unavailable)},
+	{name: "lost responses of the bucket", inject: failBucket(buckettest.LostResponse)},
+	{name: "lost disks and restore from the bucket", inject: loseAllDisks, outage: true},
 }
 
 // Each of these coincides with a fault of the cluster.

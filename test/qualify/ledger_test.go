@@ -26,6 +26,7 @@ type ledger struct {
 	sinks      []*sink
 	offsets    map[position]message // what any reader has found at each offset of a stream
 	violations []error
+	clock      int // counts confirms
 }
 
 // source is one publisher. It numbers its messages, and never sends a number twice.
@@ -42,9 +43,12 @@ type source struct {
 
 type fate struct {
 	connection int
-	confirmed  bool // the broker has acknowledged the message, or the commit of its transaction
-	committed  bool // a queue has delivered it, or any reader has received a part of its transaction
-	streamed   bool // the reader of a stream has received it
+	confirmed  bool     // the broker has acknowledged the message, or the commit of its transaction
+	committed  bool     // a queue has delivered it, or any reader has received a part of its transaction
+	streamed   bool     // the reader of a stream has received it
+	rewound    *restore // may have undone it
+
+	sentAt, confirmedAt int // by the ledger's clock
 }
 
 type message struct {
@@ -75,9 +79,10 @@ const (
 
 // sink is what one reader has received.
 type sink struct {
-	ledger   *ledger
-	name     string
-	contract contract
+	ledger     *ledger
+	name       string
+	contract   contract
+	downstream bool // its queue is outside the cluster, so a restore does not affect it
 
 	// Guarded by ledger.mu.
 	received map[*source]*receipts // has the sources whose messages must arrive
@@ -90,6 +95,10 @@ type receipts struct {
 	highest int           // of the messages whose order counts; -1 at first
 	late    map[int]int   // numbers that arrived after a higher one, with that number
 	latest  [keyCount]int // the last number of each key, plus 1
+
+	// undone has the numbers whose delivery a restore may have undone. The queue may deliver them
+	// once more as new.
+	undone map[int]bool
 }
 
 // mark is the number of messages that each source had sent at some time.
@@ -154,7 +163,7 @@ func (s *source) batch() (batch []message) {
 	defer s.ledger.mu.Unlock()
 	for range batchSize {
 		batch = append(batch, message{s, len(s.fates)})
-		s.fates = append(s.fates, fate{connection: s.connections})
+		s.fates = append(s.fates, fate{connection: s.connections, sentAt: s.ledger.clock})
 	}
 	return batch
 }
@@ -164,6 +173,8 @@ func confirm(messages ...message) {
 	for _, m := range messages {
 		m.source.ledger.mu.Lock()
 		m.source.fates[m.number].confirmed = true
+		m.source.ledger.clock++
+		m.source.fates[m.number].confirmedAt = m.source.ledger.clock
 		m.source.confirms++
 		m.source.ledger.mu.Unlock()
 	}
@@ -250,14 +261,19 @@ func (s *sink) identify(body []byte) (m message, ok bool) {
 func (s *sink) receive(m message, redelivered bool) {
 	r := s.received[m.source]
 	r.seen = append(r.seen, make([]bool, max(m.number+1-len(r.seen), 0))...)
-	duplicate := r.seen[m.number]
+	duplicate := r.seen[m.number] && !r.undone[m.number]
+	delete(r.undone, m.number)
 	r.seen[m.number] = true
 	r.latest[m.key()] = m.number + 1
 	s.count++
+	if !s.downstream {
+		m.source.fates[m.number].survived()
+	}
 
 	// The broker delivers only what it has stored, and stores a transaction as a whole. Outside of
 	// one, a stream can commit a message just before the queues do.
 	switch fates := m.source.fates; {
+	case s.downstream && fates[m.number].rewound != nil: // proves nothing about the restored cluster
 	case m.source.transactional:
 		for i := range batchSize {
 			fates[m.number/batchSize*batchSize+i].committed = true
@@ -313,7 +329,7 @@ func (s *sink) missing(before mark) error {
 			if s.contract == latestValue {
 				present = r.latest[number%keyCount] > number
 			}
-			required := f.confirmed || f.committed || f.streamed && s.contract == exactlyOnce
+			required := f.promised() || f.committed || f.streamed && s.contract == exactlyOnce
 			if required && !present {
 				lacking = append(lacking, number)
 			}
@@ -322,7 +338,7 @@ func (s *sink) missing(before mark) error {
 			continue
 		}
 		kind, reason := "loss", "confirmed"
-		if !fates[lacking[0]].confirmed {
+		if !fates[lacking[0]].promised() {
 			kind, reason = "atomicity", "delivered in part or elsewhere"
 		}
 		errs = append(errs, fmt.Errorf("%s: %s lacks %d of %d messages of %s, from %d to %d; the first was %s",

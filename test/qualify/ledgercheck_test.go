@@ -16,6 +16,11 @@ func TestLedgerFindsViolations(t *testing.T) {
 			s.deliver(m.body(), false)
 		}
 	}
+	rewind := func(f fixture, afterSavepoint func()) {
+		saved := f.sink.ledger.savepoint()
+		afterSavepoint()
+		f.sink.ledger.rewind(saved, "")
+	}
 	for name, c := range map[string]struct {
 		contract contract
 		history  func(f fixture)
@@ -62,6 +67,34 @@ func TestLedgerFindsViolations(t *testing.T) {
 			confirm(f.plain[0], f.plain[keyCount])
 			deliver(f.sink, f.plain[keyCount], f.plain[0])
 		}, "loss"},
+		"confirmed after the point": {flagged, func(f fixture) { rewind(f, func() { confirm(f.plain[0]) }) }, ""},
+		"not restored": {exactlyOnce, func(f fixture) {
+			confirm(f.plain[0])
+			deliver(f.sink, f.plain[0])
+			rewind(f, func() {})
+		}, "loss"},
+		"restored from two moments": {exactlyOnce, func(f fixture) {
+			var later []message
+			rewind(f, func() {
+				confirm(f.plain[0])
+				later = f.tx[0].source.batch()
+				confirm(later...)
+			})
+			deliver(f.sink, later...)
+		}, "loss"},
+		"restored in part": {exactlyOnce, func(f fixture) {
+			rewind(f, func() { deliver(f.sink, f.tx[:4]...) })
+			deliver(f.sink, f.tx[:3]...)
+		}, "atomicity"},
+		"delivered after the point": {flagged, func(f fixture) {
+			rewind(f, func() { deliver(f.sink, f.plain[:2]...) })
+			deliver(f.sink, f.plain[:2]...)
+		}, ""},
+		"delivered before the point": {flagged, func(f fixture) {
+			deliver(f.sink, f.plain[0])
+			rewind(f, func() {})
+			deliver(f.sink, f.plain[0])
+		}, "duplicate"},
 	} {
 		l := newLedger(2)
 		plain, tx := l.newSource("plain", false), l.newSource("tx", true)

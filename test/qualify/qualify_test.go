@@ -18,6 +18,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/bucket/buckettest"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/test/internal/brokertest"
@@ -48,6 +49,7 @@ type campaign struct {
 	restored   *node // runs a restored backup
 	secret     string
 	dns        *brokertest.DNS
+	bucket     *buckettest.Server
 	load       *workload // of the current cycle
 	timeline   []string
 }
@@ -68,12 +70,16 @@ func TestQualifyAsRoot(t *testing.T) {
 	c := &campaign{T: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 0)), began: time.Now()}
 	previous := os.Getenv("FIREMQ_PREVIOUS_BIN")
 	c.createHosts(cmp.Or(previous, brokertest.Binary(t)))
+	c.startBucket()
 	defer c.report()
 	c.startBrokers()
 	idle := c.idleLevels()
 
 	for cycle := 1; cycle == 1 || time.Since(c.began) < *duration; cycle++ {
 		c.note("cycle %d", cycle)
+		if cycle > 1 {
+			c.emptyBucket()
+		}
 		c.load = c.startWorkload(cycle)
 		c.checkService()
 		upgrades := cycle == 1 && previous != ""
@@ -91,6 +97,7 @@ func TestQualifyAsRoot(t *testing.T) {
 		c.checkService()
 		c.load.audit()
 		c.load.checkOldBacklog()
+		c.verifyBucket()
 		c.load.remove()
 		c.checkLevels(idle)
 		confirms, deliveries := c.load.totals()

@@ -193,6 +193,7 @@ func (w *workload) startLinks() {
 	}})
 	for _, queue := range []string{"federated", "shoveled"} {
 		s := w.newSink("queue "+queue, firstInOrder, w.routed...)
+		s.downstream = true
 		w.consume(s, []*node{downstream}, consumeAMQP(queue, s))
 	}
 }
