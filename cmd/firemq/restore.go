@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -100,7 +101,7 @@ func (r *restoreCommand) fromBucket(ctx context.Context, url string, h *points.H
 		meter.end()
 	}
 	if err != nil {
-		return fmt.Errorf("%s was not restored: %w", url, err)
+		return fmt.Errorf("%s was not restored: %w", url, cmp.Or(context.Cause(ctx), err))
 	}
 	fmt.Fprintf(r.t.out, "Restored the point of %s (%s) to %s.\n", pointTime(p.ID.Time), byteSize(p.Size()), r.data)
 	if p.Size() <= maxCountedBytes {
