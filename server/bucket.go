@@ -68,7 +68,12 @@ func (c *continuousBackup) writeFinalPoint(ctx context.Context) {
 		return
 	}
 	status := c.Status()
-	if status.Error != "" || status.State == api.BucketGuest {
+	if status.State == api.BucketGuest {
+		return
+	}
+	const missed = "no final restore point was written; the next start uploads the remaining changes"
+	if status.Error != "" {
+		c.s.part("bucket").Warn(missed, "error", status.Error)
 		return
 	}
 	timeout := finalPointTimeout
@@ -77,8 +82,8 @@ func (c *continuousBackup) writeFinalPoint(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if err := c.Sync(ctx); err != nil {
-		c.s.part("bucket").Warn("no final restore point was written; the next start uploads the remaining changes", "error", err)
+	if err := c.writer().Flush(ctx); err != nil {
+		c.s.part("bucket").Warn(missed, "error", err)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/firemq/firemq/broker/datadir"
+	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/vfs"
@@ -28,6 +29,9 @@ func (s *Server) open(ctx context.Context) error {
 		return err
 	}
 	s.bucket = bucket
+	if !s.opt.Ephemeral && backup.WasInterrupted(s.opt.Data) {
+		return fmt.Errorf("data directory %s has an unfinished restore; run firemq restore again", s.opt.Data)
+	}
 	if err := s.convertFirstPod(); err != nil {
 		return err
 	}

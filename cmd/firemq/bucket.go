@@ -138,6 +138,7 @@ func reportVerified(t terminal, checked []points.ID, r points.Report, o points.V
 		fmt.Fprintln(t.out, "No damage.")
 	}
 	if len(r.Broken) > 0 {
+		fmt.Fprintln(t.out, `To get an intact new point, delete the damaged objects and run "firemq ctl bucket sync".`)
 		fmt.Fprintln(t.out, "These points cannot be restored:")
 		all := slices.Concat(intact, r.Broken) // checked lacks the points that follow a missing one
 		slices.SortStableFunc(all, func(a, b points.ID) int { return cmp.Compare(a.Sequence, b.Sequence) })
@@ -280,5 +281,5 @@ func (p *pastTime) Set(text string) error {
 	if _, err := time.Parse(time.RFC3339, text+"Z"); err == nil {
 		return errors.New("the time has no zone: add Z for UTC, or an offset such as +01:00")
 	}
-	return errors.New("use a time with seconds and a zone, such as 2027-01-05T09:30:00Z, or a duration before now, such as 15m")
+	return errors.New("use a time with seconds and a zone, such as 2027-01-05T09:30:00Z, or a duration before now, such as 15m or 24h")
 }

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/points"
 	"github.com/firemq/firemq/server"
@@ -73,6 +74,7 @@ func TestBucketCommands(t *testing.T) {
 		}
 		expect(t, exitOK, "1 queue and 1 message.\nThe bucket was not changed", "restore", url, "--data", "full", "--at", full.Time, "--writer", full.Writer)
 		expect(t, exitOK, "1 queue and 0 messages", "restore", url, "--data", "newest", "--if-empty")
+		expect(t, exitOK, "check its time zone", "restore", url, "--data", "future", "--at", "2999-01-01T00:00:00Z")
 		expect(t, exitFailure, "not empty", "restore", url, "--data", "full", "--take-over")
 		expect(t, exitFailure, "was not restored", "restore", url, "--data", "none", "--at", "24h", "--if-empty")
 		expect(t, exitFailure, "was not restored", "restore", url, "--data", "none", "--writer", "unknown", "--if-empty")
@@ -147,6 +149,17 @@ func TestBucketCommandsWithoutPoints(t *testing.T) {
 	}
 	if _, err := os.Stat(data); err == nil {
 		t.Error("the data directory was created")
+	}
+}
+
+func TestBrokerRefusesAnUnfinishedRestore(t *testing.T) {
+	data := t.TempDir()
+	err := backup.Fill(data, func(*backup.Target) error {
+		_, err := server.Start(t.Context(), server.Options{Data: data})
+		return err
+	})
+	if !strings.Contains(fmt.Sprint(err), "run firemq restore again") {
+		t.Errorf("got the error %v", err)
 	}
 }
 

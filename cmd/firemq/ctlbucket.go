@@ -108,8 +108,11 @@ func (x *ctl) showBucket(b api.BucketStatus, err error) error {
 		return x.say("continuous backup is off: start the broker with --bucket")
 	}
 	var points, lag, size, missing string
-	if b.Writer != "" { // otherwise the age is an estimate, and the size is not known
+	if b.State != api.BucketGuest {
 		lag = age(int64(b.AgeSeconds * 1000))
+	}
+	if b.Writer != "" { // otherwise the broker has not listed the objects
+		points = "none yet, so nothing can be restored"
 		size = fmt.Sprintf("%s stored, %s pending", byteSize(b.StoredBytes), byteSize(b.PendingBytes))
 	}
 	if b.Points > 0 {

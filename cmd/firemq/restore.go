@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -95,10 +96,16 @@ func (r *restoreCommand) fromBucket(ctx context.Context, url string, h *points.H
 		_, err = fmt.Fprintf(r.t.out, "Nothing was restored: %s has no restore points, so this is a new installation.\n", url)
 		return err
 	}
+	if err == nil && r.choice.at.After(time.Now()) {
+		fmt.Fprintf(r.t.err, "warning: --at is in the future, because it is now %s; check its time zone\n", pointTime(time.Now()))
+	}
 	if err == nil {
 		meter := newMeter(ctx, r.t, "Restoring", nil, 0)
 		err = h.Restore(ctx, p, r.data, points.RestoreOptions{TakeOver: r.takeOver, Progress: meter.update})
 		meter.end()
+	}
+	if errors.Is(err, context.Canceled) {
+		err = errors.New("the command was interrupted; run it again")
 	}
 	if err != nil {
 		return fmt.Errorf("%s was not restored: %w", url, cmp.Or(context.Cause(ctx), err))

@@ -33,7 +33,7 @@ func HoldsData(dir string) (bool, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	}
-	if err != nil || wasInterrupted(dir) {
+	if err != nil || WasInterrupted(dir) {
 		return false, err
 	}
 	return slices.ContainsFunc(entries, func(e os.DirEntry) bool {
@@ -41,7 +41,8 @@ func HoldsData(dir string) (bool, error) {
 	}), nil
 }
 
-func wasInterrupted(dir string) bool {
+// WasInterrupted reports whether a restore into dir has begun and not finished.
+func WasInterrupted(dir string) bool {
 	format, _ := vfs.ReadFile(vfs.OS{}, filepath.Join(dir, FormatFile), int64(len(unfinished)))
 	return string(format) == unfinished
 }

@@ -1,6 +1,7 @@
 package bucket
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 	"path"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -24,6 +26,7 @@ const (
 // directory keeps each object in a file that only its owner can read.
 type directory struct {
 	root string
+	used atomic.Bool // a put has created incompleteDir
 
 	mu    sync.Mutex // also makes a put wait until the directories that another creates are durable
 	swept time.Time
@@ -64,12 +67,16 @@ func (d *directory) put(a *attempt, key string, body Body, content io.Reader) (e
 func (d *directory) createTemp(dir string) (*os.File, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if err := d.checkMounted(); err != nil {
+		return nil, err
+	}
 	incomplete := filepath.Join(d.root, incompleteDir)
 	for _, dir := range []string{incomplete, dir} {
 		if err := (vfs.OS{}).MakeDir(dir); err != nil {
 			return nil, err
 		}
 	}
+	d.used.Store(true)
 	if time.Since(d.swept) > abandonedAge {
 		d.swept = time.Now()
 		entries, _ := os.ReadDir(incomplete) // the next sweep tries again
@@ -81,6 +88,18 @@ func (d *directory) createTemp(dir string) (*os.File, error) {
 		}
 	}
 	return os.CreateTemp(incomplete, "")
+}
+
+// checkMounted keeps a backup from moving to the disk below its mount point.
+func (d *directory) checkMounted() error {
+	if !d.used.Load() {
+		return nil
+	}
+	_, err := os.Stat(filepath.Join(d.root, incompleteDir))
+	if errors.Is(err, fs.ErrNotExist) {
+		return errors.New("the directory was unmounted or removed; mount it again, or restart the broker to begin a new backup there")
+	}
+	return err
 }
 
 func (d *directory) get(_ *attempt, key string, offset, length int64) (_ io.ReadCloser, err error) {
@@ -165,7 +184,7 @@ func (d *directory) open(key string) (*os.File, error) {
 	}
 	f, err := os.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, ErrNotFound
+		return nil, cmp.Or(d.checkMounted(), ErrNotFound)
 	}
 	return f, err
 }
@@ -181,7 +200,7 @@ func explainFile(err *error) {
 	case errors.Is(*err, fs.ErrPermission), errors.Is(*err, syscall.EROFS):
 		*err = fmt.Errorf("%w; give this user access to the directory", *err)
 	case errors.Is(*err, syscall.ENOSPC):
-		*err = fmt.Errorf("%w; free space there, or reduce --bucket-keep", *err)
+		*err = fmt.Errorf("%w; free space there, or reduce the broker's --bucket-keep", *err)
 	case errors.Is(*err, syscall.ENOTDIR):
 		*err = fmt.Errorf("%w; check the path in the bucket URL", *err)
 	}

@@ -58,6 +58,20 @@ func TestPutRemovesAbandonedFiles(t *testing.T) {
 	}
 }
 
+func TestUnmountedDirectoryIsNotRecreated(t *testing.T) {
+	root := filepath.Join(t.TempDir(), "mount")
+	c := openDirectory(t, root)
+	must.Succeed(t, put(t.Context(), c))
+	must.Succeed(t, os.Rename(root, root+"-away"))
+	must.Succeed(t, os.Mkdir(root, 0o700))
+	for _, action := range []string{"s3:PutObject", "s3:GetObject", "s3:ListBucket"} {
+		wantFailure(t, operations[action](t.Context(), c), "unmounted")
+	}
+	must.Succeed(t, os.Remove(root))
+	must.Succeed(t, os.Rename(root+"-away", root))
+	must.Succeed(t, put(t.Context(), c))
+}
+
 func TestHungMount(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := openDirectory(t, t.TempDir())

@@ -44,16 +44,27 @@ func (s *session) cleanup(ctx context.Context) error {
 // has all their objects.
 func (s *session) survey(ctx context.Context) (*History, objectListing, error) {
 	s.mu.Lock()
-	before := len(s.points)
+	rivalBefore := s.rival
+	var newestBefore ID
+	if n := len(s.points); n > 0 {
+		newestBefore = s.points[n-1]
+	}
 	s.mu.Unlock()
 	h, err := List(ctx, s.Store)
 	if err != nil {
 		return nil, nil, err
 	}
-	s.setRival(s.known().foreignWriter(h))
+	rival := s.known().foreignWriter(h)
+	if rival != "" {
+		s.setRival(rival)
+	}
+	// The other goroutine may have found a rival or written a point during the listing.
 	s.mu.Lock()
-	later := s.points[min(before, len(s.points)):]
-	s.points = slices.Concat(h.Points, slices.DeleteFunc(later, h.isRestorable))
+	if rival == "" && s.rival == rivalBefore {
+		s.rival = ""
+	}
+	later := slices.DeleteFunc(s.points, func(id ID) bool { return id.Sequence <= newestBefore.Sequence || h.isRestorable(id) })
+	s.points = slices.Concat(h.Points, later)
 	s.mu.Unlock()
 	objects, err := s.checkObjects(ctx, h)
 	return h, objects, err

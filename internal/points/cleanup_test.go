@@ -88,6 +88,23 @@ func TestLostObjectIsUploadedAgain(t *testing.T) {
 	})
 }
 
+func TestSyncReplacesWhatTheBucketHasLost(t *testing.T) {
+	for lost, missing := range map[string]int{dataDir: 1, pointsDir: 0, "": 0} {
+		play(t, func(t *testing.T, n *node) {
+			for key := range n.store.Objects() {
+				if strings.HasPrefix(key, lost) {
+					must.Succeed(t, n.store.Delete(t.Context(), key))
+				}
+			}
+			for range 2 {
+				must.Succeed(t, n.writer.Sync(t.Context()))
+				n.wantCurrent()
+				want(t, "missing objects", n.status().MissingObjects, missing)
+			}
+		})
+	}
+}
+
 func TestEmptiedPrefixIsFilledAgain(t *testing.T) {
 	play(t, func(t *testing.T, n *node) {
 		for key := range n.store.Objects() {

@@ -42,7 +42,10 @@ func (h *History) Restore(ctx context.Context, p *Point, dir string, o RestoreOp
 		if err != nil {
 			return err
 		}
-		return h.takeOver(ctx, p, vfs.OS{}, path)
+		if err := h.takeOver(ctx, p, vfs.OS{}, path); err != nil {
+			return fmt.Errorf("cannot take over: %w; a restore without --take-over only reads the bucket", err)
+		}
+		return nil
 	})
 }
 

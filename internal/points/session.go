@@ -122,7 +122,10 @@ func (s *session) checkObjects(ctx context.Context, h *History) (objectListing, 
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.missing = len(lost)
+	s.missing = max(s.missing, len(lost)) // older points may still lack objects, until a cleanup says otherwise
+	if len(h.Points) == 0 {
+		s.missing = 0
+	}
 	return objects, nil
 }
 
@@ -154,10 +157,8 @@ func (s *session) poll(ctx context.Context) error {
 	if rival := s.known().foreignWriter(h); rival != "" {
 		s.setRival(rival)
 	}
-	if s.published != nil && !h.isRestorable(s.last) {
-		s.Log.Error("the newest restore point was deleted; writing a new one")
-		s.uploaded.requestBase()
-		if _, _, err := s.survey(ctx); err != nil {
+	if s.lacksLast(h) {
+		if err := s.recheck(ctx); err != nil {
 			return err
 		}
 	}
@@ -166,12 +167,24 @@ func (s *session) poll(ctx context.Context) error {
 	return nil
 }
 
+func (s *session) lacksLast(h *History) bool { return s.published != nil && !h.isRestorable(s.last) }
+
+// recheck makes the next point independent of everything that the bucket has lost.
+func (s *session) recheck(ctx context.Context) error {
+	h, _, err := s.survey(ctx)
+	if err == nil && s.lacksLast(h) {
+		s.Log.Error("the newest restore point was deleted; writing a new one")
+		s.uploaded.requestBase()
+	}
+	return err
+}
+
 func (s *session) setRival(writer string) {
 	s.mu.Lock()
 	known := s.rival == writer
 	s.rival = writer
 	s.mu.Unlock()
-	if known || writer == "" {
+	if known {
 		return
 	}
 	s.Log.Error(`another broker writes to the same prefix, so no restore point is removed; stop it, and run "firemq ctl bucket take-over"`,

@@ -1,6 +1,7 @@
 package points
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,11 +56,20 @@ type Writer struct {
 	cleanupErr error
 }
 
+// task says what precedes a point. Each includes the smaller ones.
+type task int
+
+const (
+	writeOnly task = iota
+	surveyFirst
+	takeOverFirst
+)
+
 // request is shared by all callers that wait for the same attempt.
 type request struct {
-	takeOver bool
-	done     chan struct{}
-	err      error
+	task task // the largest of theirs
+	done chan struct{}
+	err  error
 }
 
 // Start returns at once, without any I/O.
@@ -79,15 +89,19 @@ func (w *Writer) Stop() {
 	<-w.done
 }
 
-// Sync returns when a point has everything that was committed before the call, or an attempt has failed.
-func (w *Writer) Sync(ctx context.Context) error { return w.await(ctx, false) }
+// Flush returns when a point has everything that was committed before the call, or an attempt has failed.
+func (w *Writer) Flush(ctx context.Context) error { return w.await(ctx, writeOnly) }
+
+// Sync is Flush for an operator who is about to rely on the point. It first lists the prefix, so that
+// the point needs no object that has been lost since the last cleanup.
+func (w *Writer) Sync(ctx context.Context) error { return w.await(ctx, surveyFirst) }
 
 // TakeOver makes this broker the owner of all points, and then writes one. It continues if ctx ends.
-func (w *Writer) TakeOver(ctx context.Context) error { return w.await(ctx, true) }
+func (w *Writer) TakeOver(ctx context.Context) error { return w.await(ctx, takeOverFirst) }
 
 var errStopped = errors.New("the broker is stopping or is no longer the cluster's leader; retry")
 
-func (w *Writer) await(ctx context.Context, takeOver bool) error {
+func (w *Writer) await(ctx context.Context, t task) error {
 	w.mu.Lock()
 	if w.next == nil {
 		w.next = &request{done: make(chan struct{})}
@@ -97,7 +111,7 @@ func (w *Writer) await(ctx context.Context, takeOver bool) error {
 		}
 	}
 	r := w.next
-	r.takeOver = r.takeOver || takeOver
+	r.task = max(r.task, t)
 	w.mu.Unlock()
 	select {
 	case <-r.done:
@@ -112,6 +126,7 @@ func (w *Writer) await(ctx context.Context, takeOver bool) error {
 func (w *Writer) run(ctx context.Context) {
 	defer close(w.done)
 	defer w.endCleanups()
+	w.inheritAge()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	// Polls have their own timer, because the interval can be longer than noticeDelay.
@@ -153,11 +168,11 @@ var errTooSlow = errors.New("the broker replaces its files faster than they are 
 // serve writes a point for the timer or a request, and returns the time until the next one.
 func (w *Writer) serve(ctx context.Context) time.Duration {
 	w.mu.Lock()
-	r := w.next
+	r := cmp.Or(w.next, &request{done: make(chan struct{})})
 	w.next = nil
 	w.mu.Unlock()
 	began := time.Now()
-	err := w.attempt(ctx, r != nil && r.takeOver)
+	err := w.attempt(ctx, r.task)
 	for repeats := 1; w.shouldRepeat(err); repeats++ {
 		if repeats == reportedRepeats {
 			w.setError(errTooSlow)
@@ -167,16 +182,14 @@ func (w *Writer) serve(ctx context.Context) time.Duration {
 		case <-time.After(minRetryPause):
 		}
 		began = time.Now()
-		err = w.attempt(ctx, false)
+		err = w.attempt(ctx, writeOnly)
 	}
 	if ctx.Err() != nil {
 		return 0
 	}
 	pause := w.record(began, err)
-	if r != nil {
-		r.err = err
-		close(r.done)
-	}
+	r.err = err
+	close(r.done)
 	return pause
 }
 
@@ -186,14 +199,17 @@ var ErrGuest = errors.New("this broker writes no backup, because the prefix has 
 const guestFix = `if this broker has lost its data, stop it and run "firemq restore"; ` +
 	`otherwise use another prefix, or stop the other broker and run "firemq ctl bucket take-over"`
 
-func (w *Writer) attempt(ctx context.Context, takeOver bool) error {
-	if err := ctx.Err(); err != nil {
-		return err
+func (w *Writer) attempt(ctx context.Context, t task) error {
+	err := ctx.Err()
+	switch {
+	case err != nil:
+	case w.session == nil || w.session.guest || t == takeOverFirst:
+		err = w.open(ctx, t == takeOverFirst)
+	case t == surveyFirst:
+		err = w.session.recheck(ctx)
 	}
-	if w.session == nil || w.session.guest || takeOver {
-		if err := w.open(ctx, takeOver); err != nil {
-			return err
-		}
+	if err != nil {
+		return err
 	}
 	s := w.session
 	if s.guest {
@@ -259,9 +275,6 @@ func (w *Writer) setError(err error) {
 // record updates the status with the result of an attempt, and returns the time until the next one.
 func (w *Writer) record(began time.Time, err error) time.Duration {
 	if err != nil && !errors.Is(err, ErrGuest) {
-		if w.retryPause == 0 && (w.session == nil || w.session.published == nil) {
-			w.inheritAge()
-		}
 		w.setError(err)
 		w.retryPause = min(max(2*w.retryPause, minRetryPause), maxRetryPause)
 		return w.retryPause
@@ -281,14 +294,14 @@ func (w *Writer) record(began time.Time, err error) time.Duration {
 
 // inheritAge keeps a restart or failover during an outage from resolving the alert on the age.
 func (w *Writer) inheritAge() {
-	owner, _ := readOwnership(w.o.FS, w.o.OwnerFile) // the attempt has reported an error
+	owner, _ := readOwnership(w.o.FS, w.o.OwnerFile) // the first attempt reports an error
 	if owner.Point.IsZero() {
 		return
 	}
 	age := w.o.Now().Sub(owner.Point)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.current = time.Now().Add(-max(age, time.Since(w.current)))
+	w.current = time.Now().Add(-max(age, 0))
 }
 
 // startCleanups runs them on their own goroutine, because one can take many intervals.

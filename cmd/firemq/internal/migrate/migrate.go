@@ -216,10 +216,12 @@ func (m *migration) planMessages(ctx context.Context) error {
 	if err := m.source.get(ctx, listPath("queues", m.o.VHost)+"?disable_stats=true", &all); err != nil {
 		return err
 	}
+	unselected := 0
 	for _, found := range all {
 		q := &migratedQueue{VHost: found.VHost, Name: found.Name}
 		switch {
 		case !m.selected.MatchString(q.Name):
+			unselected++
 		case found.Exclusive:
 			m.warn("%s is not moved: it is exclusive to its connection", q)
 		case found.AutoDelete:
@@ -246,6 +248,9 @@ func (m *migration) planMessages(ctx context.Context) error {
 				m.report.Queues = append(m.report.Queues, q)
 			}
 		}
+	}
+	if m.o.Queues != "" && unselected == len(all) {
+		m.warn("--queues matches no queue of the source")
 	}
 	for _, q := range m.report.Queues {
 		// Other errors can wait for the check before the move, when the queue has been imported.

@@ -71,7 +71,7 @@ func (m *migration) findStreamListeners(ctx context.Context, own *brokerOverview
 func (m *migration) planStream(ctx context.Context, q *migratedQueue) error {
 	q.stream = true
 	if m.fromStream.url == nil {
-		m.warn("%s is not copied: enable RabbitMQ's plugin rabbitmq_stream, or set --from-stream", q)
+		m.warn("%s is not copied: enable the source's stream listener (RabbitMQ's plugin rabbitmq_stream), or set --from-stream", q)
 		return nil
 	}
 	if m.toStream.url == nil {
@@ -83,7 +83,8 @@ func (m *migration) planStream(ctx context.Context, q *migratedQueue) error {
 		return fmt.Errorf("%s: %w", q, err)
 	}
 	if occupied {
-		m.warn("%s is not copied: FireMQ's stream already has other messages; delete it there to copy RabbitMQ's", q)
+		m.warn("%s is not copied: the destination's stream already has other messages; "+
+			"append to it with a shovel, or delete it if you do not need those", q)
 		return nil
 	}
 	counts, err := m.source.inspect(ctx, q)
