@@ -104,9 +104,6 @@ func (r *restoreCommand) fromBucket(ctx context.Context, url string, h *points.H
 		err = h.Restore(ctx, p, r.data, points.RestoreOptions{TakeOver: r.takeOver, Progress: meter.update})
 		meter.end()
 	}
-	if errors.Is(err, context.Canceled) {
-		err = errors.New("the command was interrupted; run it again")
-	}
 	if err != nil {
 		return fmt.Errorf("%s was not restored: %w", url, cmp.Or(context.Cause(ctx), err))
 	}

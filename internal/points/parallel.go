@@ -5,11 +5,11 @@ import (
 	"sync/atomic"
 )
 
-// The number of requests that each task has in flight.
+// The goroutines of each task. Each makes one request at a time.
 const (
 	uploadWorkers   = 6
 	cleanupWorkers  = 3
-	downloadWorkers = 8
+	downloadWorkers = 16 // more than the client's connections, which stay busy while some workers fsync
 )
 
 // MaxOpenFiles bounds the descriptors of a Writer: a socket and a file for each worker, and the files

@@ -74,7 +74,7 @@ func TestMigrateNamesWhatRemains(t *testing.T) {
 	contains(t, out, hiddenMessages...)
 	contains(t, out, "\n0 messages moved", "'retry' in vhost '/': 4 ", "'delayed' in vhost '/': 3 delayed",
 		"left on the source: exchange 'later' in vhost '/': 3 held", "left on the source: queue 'temporary'")
-	contains(t, dest.migrateFrom(src, 0, "--queues", "none"), "not selected: exchange 'later'")
+	contains(t, dest.migrateFrom(src, 0, "--queues", "none"), "matches no queue", "not selected: exchange 'later'")
 
 	src.addUser("admin", "administrator", ".*") // guest cannot log in through a proxy
 	older := http.NewServeMux()                 // a release without the inventory
