@@ -1,6 +1,7 @@
 package bucket_test
 
 import (
+	"cmp"
 	"crypto/rand"
 	"flag"
 	"fmt"
@@ -17,7 +18,6 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/bucket"
-	"github.com/firemq/firemq/internal/bucket/buckettest"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/points"
 	"github.com/firemq/firemq/test/internal/brokertest"
@@ -37,13 +37,14 @@ const mib = 1 << 20
 func BenchmarkBusy(b *testing.B) {
 	for _, queue := range []string{"stream", "consumed"} {
 		b.Run(queue, func(b *testing.B) {
-			plain := startWithBacklog(b, brokertest.Options{Data: b.TempDir()})
-			without := measure(b, plain, queue, func() {})
-
-			server, store := simulatedStore(b)
+			measurePlain := func() figures {
+				return measure(b, startWithBacklog(b, brokertest.Options{Data: b.TempDir()}), queue, func() {})
+			}
+			first := measurePlain()
+			report, store := simulatedStore(b)
 			broker := startWithBacklog(b, backedUp(b, store, interval.String()))
 			syncPoint(b, broker)
-			before, begin := server.Stats(), time.Now()
+			before, begin := report().Stats, time.Now()
 			with := measure(b, broker, queue, func() {
 				// A sync would shorten the last window. A change makes sure that the timer writes a point.
 				end := time.Now()
@@ -56,16 +57,18 @@ func BenchmarkBusy(b *testing.B) {
 				}))
 			})
 
+			// A stall of the disk in the baseline would flatter the bucket, so the better of two counts.
+			without := slices.MinFunc([]figures{first, measurePlain()}, func(a, b figures) int { return cmp.Compare(a.p99, b.p99) })
 			fmt.Printf("\n%s: %d MiB/s in messages of %d bytes, beside a backlog of %d MiB\n", queue, *rate, *size, *backlog)
 			fmt.Printf("%-28s %10s %10s %7s  %s\n", "", "no bucket", "bucket", "ratio", "target")
 			printRatio("confirmed MiB/s", without.rate, with.rate, "at least 0.9")
 			printRatio("confirm p99, ms", without.p99, with.p99, "at most 2")
 			printRatio("broker CPU, percent", without.cpu, with.cpu, "")
 			printRatio("broker peak RSS, MiB", without.rss, with.rss, "")
-			printTraffic(before, server.Stats(), with.took)
+			printTraffic(before, report().Stats, with.took)
 			history := must.Get(points.List(b.Context(), open(b, store)))(b)
 			fmt.Printf("worst unrestorable window: %.1fs (target: at most %v)\n",
-				worstWindow(b, server, history.Points, begin).Seconds(), *interval+3*time.Second)
+				worstWindow(b, report().Created, history.Points, begin).Seconds(), *interval+3*time.Second)
 			measureRestore(b, store, history)
 		})
 	}
@@ -73,20 +76,13 @@ func BenchmarkBusy(b *testing.B) {
 
 // BenchmarkIdle is too short to see the hourly point and cleanup.
 func BenchmarkIdle(b *testing.B) {
-	server, store := simulatedStore(b)
+	report, store := simulatedStore(b)
 	broker := startWithBacklog(b, backedUp(b, store, interval.String()))
-	time.Sleep(10 * time.Second) // the broker still writes shortly after a load
 	syncPoint(b, broker)
-	before := server.Stats()
+	before := report().Stats
 	time.Sleep(2 * *duration) // the measured period
 	fmt.Printf("\nidle, without the hourly point and cleanup, with a backlog of %d MiB\n", *backlog)
-	printTraffic(before, server.Stats(), 2**duration)
-}
-
-func simulatedStore(b *testing.B) (*buckettest.Server, bucket.Config) {
-	server, store := listen(b)
-	server.SetSpeed(buckettest.TypicalLatency, buckettest.TypicalRate)
-	return server, store
+	printTraffic(before, report().Stats, 2**duration)
 }
 
 func startWithBacklog(b *testing.B, o brokertest.Options) *brokertest.Broker {
@@ -97,6 +93,7 @@ func startWithBacklog(b *testing.B, o brokertest.Options) *brokertest.Broker {
 	}
 	send(b, broker, "backlog", *backlog*mib / *size, 0)
 	syscall.Sync()
+	time.Sleep(5 * time.Second) // the broker and the disk still write shortly after a load
 	return broker
 }
 
@@ -171,8 +168,7 @@ func measure(b *testing.B, broker *brokertest.Broker, queue string, finish func(
 
 // worstWindow returns the longest time from a point's capture until the store had the next point.
 // The time before begin had no confirms, and does not count.
-func worstWindow(b *testing.B, server *buckettest.Server, ids []points.ID, begin time.Time) (worst time.Duration) {
-	created := server.Created()
+func worstWindow(b *testing.B, created map[string]time.Time, ids []points.ID, begin time.Time) (worst time.Duration) {
 	maps.DeleteFunc(created, func(key string, _ time.Time) bool { return !strings.Contains(key, "/points/") })
 	if len(created) != len(ids) {
 		b.Fatalf("%d of %d points are restorable", len(ids), len(created))
