@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// lowDiskMargin is the distance to the disk alarm from which on uploads give up their pins early.
+	// lowDiskMargin is the free space above the disk alarm that uploads need to keep their pins for long.
 	lowDiskMargin = 1 << 30
 	// finalPointTimeout bounds the wait for the last restore point of a standalone broker.
 	finalPointTimeout = 3 * time.Second

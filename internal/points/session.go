@@ -39,7 +39,7 @@ type session struct {
 	published fileSet // its files
 	revision  uint64  // of the source, when the bucket last had everything
 	polled    time.Time
-	pollFrom  int64 // the sequence from which on the next poll lists points
+	pollFrom  int64 // the lowest sequence that the next poll lists
 
 	claiming sync.Mutex // held while the owner file is written
 	owner    ownership  // guarded by claiming

@@ -216,7 +216,8 @@ func (w *Writer) attempt(ctx context.Context, t task) error {
 		return fmt.Errorf("%w (writer %s); %s", ErrGuest, s.rival, guestFix)
 	}
 	// After a long outage or pause, another owner may have removed what the next point would refer to.
-	if time.Since(s.polled) > 2*pollInterval {
+	// An idle broker also needs a request to learn whether a failure has ended.
+	if w.retryPause > 0 || time.Since(s.polled) > 2*pollInterval {
 		if err := s.poll(ctx); err != nil {
 			return err
 		}

@@ -195,6 +195,15 @@ func TestIdleWriterReportsExpiredCredentials(t *testing.T) {
 	})
 }
 
+func TestErrorLastsUntilARequestSucceeds(t *testing.T) {
+	play(t, func(t *testing.T, n *node) {
+		n.intercept(func(call) error { return errUnavailable })
+		wantError(t, n.writer.Sync(t.Context()), "503")
+		elapse(pollInterval / 2)
+		want(t, "error", n.status().Error, errUnavailable.Error())
+	})
+}
+
 func TestLostResponseToAPoint(t *testing.T) {
 	play(t, func(t *testing.T, n *node) {
 		n.intercept(func(c call) error {
