@@ -145,7 +145,7 @@ func (l *local) prepare(pieces []piece, pace io.Writer) (o object, err error) {
 	return o, nil
 }
 
-// inTurns keeps MD5, which is most of a backup's CPU time, from delaying the event loops.
+// inTurns keeps MD5, the slowest of the checksums, from delaying the event loops.
 func (l *local) inTurns(digest io.Writer) io.Writer {
 	const step = 64 << 10
 	return writerFunc(func(p []byte) (int, error) {

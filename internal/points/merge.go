@@ -16,8 +16,8 @@ type merge struct {
 	result extent // zero until it is uploaded
 }
 
-// planMerges covers all packed extents. A merge also takes the small extents before it that are no
-// larger than itself. Their sizes then double, so that few remain and each byte is sent only a few times.
+// planMerges covers all packed extents. A merge also takes the small extents before it that are not
+// much larger. Their sizes then grow geometrically, so that few remain and each byte is sent only a few times.
 func planMerges(f backup.File, extents []extent) (merges []merge) {
 	free := 0 // the first extent after the previous merge
 	for from := 0; from < len(extents); from++ {

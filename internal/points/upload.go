@@ -71,6 +71,10 @@ type upload struct {
 type unsentFile struct {
 	check func() error // runs once, before the first piece is sent
 	bytes atomic.Int64
+
+	// Set by check. They count only after the upload, because the disk can damage bytes that wait.
+	mark        backup.Mark
+	fingerprint uint32
 }
 
 // newUpload unpins the files that have no gaps.
@@ -149,8 +153,10 @@ func (u *upload) send(key string, planned plannedObject) error {
 		e := extent{At: p.from, Length: p.length(), Object: key, Offset: offset, Sum: o.sums[i], Packed: planned.packed}
 		u.s.uploaded.add(p.file.Name, e)
 		offset += e.Length
-		unsent := u.files[p.file.Name].bytes.Add(-e.Length)
+		f := u.files[p.file.Name]
+		unsent := f.bytes.Add(-e.Length)
 		if unsent == 0 {
+			u.s.uploaded.setChecked(p.file.Name, f.mark, f.fingerprint)
 			u.disk.Unpin(p.file)
 		}
 	}
@@ -181,10 +187,8 @@ func (u *upload) check(f backup.File) error {
 	if damage != nil {
 		u.s.reportDamage(f.Name, damage.Offset)
 	}
-	fingerprint, err := u.disk.fingerprint(f, f.Size)
-	if err != nil {
-		return err
-	}
-	u.s.uploaded.setChecked(f.Name, mark, fingerprint)
-	return nil
+	unsent := u.files[f.Name]
+	unsent.mark = mark
+	unsent.fingerprint, err = u.disk.fingerprint(f, f.Size)
+	return err
 }

@@ -237,6 +237,17 @@ func TestLocalDamage(t *testing.T) {
 			want(t, "damaged files", len(n.status().DamagedFiles), 0)
 		})
 	})
+	t.Run("after a failed upload", func(t *testing.T) {
+		play(t, func(t *testing.T, n *node) {
+			n.slowPuts(0, errUnavailable)
+			n.append(segment, "second")
+			wantError(t, n.writer.Sync(t.Context()), "503")
+			n.set(segment, "first s"+damagedByte+"cond")
+			n.hook.Store(nil)
+			must.Succeed(t, n.writer.Sync(t.Context()))
+			want(t, "damaged files", fmt.Sprint(n.status().DamagedFiles), "["+segment+"]")
+		})
+	})
 	for _, appended := range []string{"", "second"} {
 		for name, notice := range map[string]func(*node){"merge": func(*node) { elapse(5 * time.Hour) }, "restart": (*node).restart} {
 			t.Run("before a "+name, func(t *testing.T) {
