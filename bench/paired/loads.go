@@ -77,6 +77,11 @@ var loads = []load{
 	transient("topic-4", "spread", "4 pairs, 10,000 topic bindings",
 		bench.Options{Publishers: 4, Consumers: 4, ExchangeType: "topic", Queues: 4, Keys: 2500, BindKeys: true}),
 	transient("pairs-1000", "spread", "1,000 pairs", bench.Options{Publishers: 1000, Consumers: 1000, Queues: 1000}),
+
+	persistent("queues-320", "cores", "32 pairs on 320 queues, window 100",
+		bench.Options{Publishers: 32, Consumers: 32, Queues: 320, Window: 100}),
+	persistent("pairs-64", "cores", "64 pairs on 64 queues, window 1",
+		bench.Options{Publishers: 64, Consumers: 64, Queues: 64, Window: 1, Prefetch: 1}),
 }
 
 const shovelLoad, shovelSource, shovelDestination = "shovel", "shovel-source", "shovel-destination"
