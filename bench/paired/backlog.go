@@ -37,6 +37,7 @@ var backlogCases = []backlogCase{
 	{name: "cold-settled", title: "Drain one of 50 after a quiet period, cold", workload: coldDrain, backlog: 300, queues: 50, settled: true},
 	{name: "cold-single", title: "Drain a single queue, cold", workload: coldDrain, backlog: 300},
 	{name: "steady", title: "Messages are consumed at once", workload: steadyTraffic},
+	{name: "steady-16k", title: "Messages of 16 KiB are consumed at once", workload: largeTraffic},
 	{name: "beside-backlog", title: "Messages are consumed beside an idle queue", workload: steadyTraffic, backlog: 500},
 	{name: "growing", title: "A queue grows without consumers", workload: growingQueue, backlog: 600},
 	{name: "full-disk", title: "Traffic passes an idle queue that fills the disk", workload: fullDisk},

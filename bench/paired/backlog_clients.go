@@ -28,6 +28,7 @@ const (
 
 var (
 	trafficQueue   = []byte("traffic")
+	probeQueue     = []byte("probe")
 	fanoutExchange = []byte("amq.fanout")
 )
 
@@ -56,6 +57,7 @@ func (t *backlogTrial) declareQueues() error {
 	}
 	encoded := table.Append(nil, arguments)
 	t.amqp.add(&amqp.QueueDeclare{Queue: trafficQueue, Durable: true, NoWait: true, Arguments: encoded})
+	t.amqp.add(&amqp.QueueDeclare{Queue: probeQueue, Durable: true, NoWait: true, Arguments: encoded})
 	for i := range t.queues {
 		t.amqp.add(&amqp.QueueDeclare{Queue: queueName(i), Durable: true, NoWait: true, Arguments: encoded})
 		if t.fanout {

@@ -21,6 +21,7 @@ const (
 	writtenPerByte
 	peakMemory
 	fullPercent
+	otherPersistentP99
 	figures
 )
 
@@ -33,6 +34,7 @@ var figureNames = [figures]struct{ column, title string }{
 	{"written/B", "Bytes written per byte"},
 	{"anon MiB", "Peak anonymous memory, MiB"},
 	{"full %", "Largest backlog, percent of the disk"},
+	{"pers. p99", "Other client's persistent p99, ms"},
 }
 
 // minColdRead is the number of bytes read per byte below which a drain was served from memory.
@@ -51,6 +53,7 @@ type backlogResults []backlogSample
 const (
 	backlogFormat = "%-15s %-16s %s\n"
 	figureFormat  = "%10s"
+	notMeasured   = "-"
 )
 
 func backlogHeading() string {
@@ -75,7 +78,7 @@ func (s backlogSample) cell(c backlogCase, f figure) string {
 	case f == fullPercent && c.workload == fullDisk:
 		return fmt.Sprint(v)
 	case v == 0:
-		return "-"
+		return notMeasured
 	}
 	return number(v, 3)
 }
@@ -119,6 +122,9 @@ func (r backlogResults) rows(c backlogCase, brokers []string) (rows [][]string) 
 		title += " (backlog of " + grouped(size) + " MiB)"
 	}
 	for _, f := range c.published {
+		if !slices.ContainsFunc(samples, func(s backlogSample) bool { return s.cell(c, f) != notMeasured }) {
+			continue
+		}
 		cells := make([]string, len(brokers))
 		for _, s := range samples {
 			cell := s.cell(c, f)

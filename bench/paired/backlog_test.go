@@ -59,7 +59,7 @@ func TestParseDeviceStat(t *testing.T) {
 }
 
 func TestFindBacklogCases(t *testing.T) {
-	for names, want := range map[string]int{"": 7, "all": len(backlogCases), "trickle steady": 2, "steady stedy": 0} {
+	for names, want := range map[string]int{"": 8, "all": len(backlogCases), "trickle steady": 2, "steady stedy": 0} {
 		if found, err := findBacklogCases(strings.Fields(names)); len(found) != want || (err != nil) != (want == 0) {
 			t.Errorf("%q selects %d cases, want %d: %v", names, len(found), want, err)
 		}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/firemq/firemq/bench"
@@ -60,14 +61,14 @@ func (t *backlogTrial) execute() error {
 	return t.run(t)
 }
 
-// measure runs a load beside the probe, between two readings of the leader's device.
+// measure runs a load beside the probes, between two readings of the leader's device.
 func (t *backlogTrial) measure(load func() (traffic, error)) error {
 	from, err := readDevice(t.leaderDir())
 	if err != nil {
 		return err
 	}
 	var result traffic
-	trips, err := t.withProbe(func() (err error) {
+	err = t.withProbes(func() (err error) {
 		began := time.Now()
 		if result, err = load(); result.perSecond == 0 {
 			result.perSecond = float64(result.messages) / time.Since(began).Seconds()
@@ -86,13 +87,27 @@ func (t *backlogTrial) measure(load func() (traffic, error)) error {
 	v[messageRate] = result.perSecond
 	v[byteRate] = result.perSecond * float64(t.body) / mebibyte
 	v[loadP99] = milliseconds(result.p99)
-	v[otherP99] = milliseconds(trips.p99)
 	v[readPerByte] = quotient(float64(to.read-from.read), bytes)
 	v[writtenPerByte] = quotient(float64(to.written-from.written), bytes)
 	if t.broker.cluster && t.userDir != "" {
 		t.sample.note = "the bytes of all nodes, which share the device"
 	}
 	return t.checkLeader()
+}
+
+// withProbes records the p99 of the other clients. A cold drain has no persistent probe, whose
+// fsyncs would take a large share of the volume's requests.
+func (t *backlogTrial) withProbes(run func() error) error {
+	trips, err := t.withProbe(nil, func() error {
+		if !slices.Contains(t.published, otherPersistentP99) {
+			return run()
+		}
+		trips, err := t.withProbe(probeQueue, run)
+		t.sample.values[otherPersistentP99] = milliseconds(trips.p99)
+		return err
+	})
+	t.sample.values[otherP99] = milliseconds(trips.p99)
+	return err
 }
 
 func (t *backlogTrial) checkLeader() error {

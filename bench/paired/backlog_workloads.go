@@ -28,10 +28,11 @@ type workload struct {
 }
 
 var (
-	writeFigures = []figure{byteRate, writtenPerByte, loadP99, otherP99, peakMemory}
+	writeFigures = []figure{byteRate, writtenPerByte, loadP99, otherP99, otherPersistentP99, peakMemory}
 
 	coldDrain      = &workload{drainCold, 1 << 10, []figure{messageRate, readPerByte, otherP99, peakMemory}}
 	steadyTraffic  = &workload{consumeAtOnce, 4 << 10, writeFigures}
+	largeTraffic   = &workload{consumeAtOnce, 16 << 10, writeFigures}
 	growingQueue   = &workload{growQueue, 4 << 10, writeFigures}
 	trickleTraffic = &workload{trickle, 4 << 10, writeFigures}
 	fullDisk       = &workload{fillDisk, 4 << 10, []figure{fullPercent, peakMemory}}

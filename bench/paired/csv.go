@@ -15,7 +15,7 @@ var (
 	turnsHeader   = []string{"load", "broker", "round", "cpu_us", "kernel_us", "switches", "messages_s", "p50_ms", "p99_ms", "rss_mib"}
 	growthHeader  = []string{"case", "broker", "size", "cpu_ms", "stall_ms", "floor_ms", "rss_mib"}
 	backlogHeader = []string{"case", "broker", "backlog_mib", "messages_s", "mib_s", "p99_ms", "other_p99_ms",
-		"read_per_byte", "written_per_byte", "anonymous_mib", "full_percent"}
+		"read_per_byte", "written_per_byte", "anonymous_mib", "full_percent", "other_persistent_p99_ms"}
 	mixedHeader = []string{"period", "broker", "end_s", "offered_s", "messages_s", "p99_ms", "waiting", "cores",
 		"memory_mib", "disk_mib", "disk_mib_s", "catch_up_s"}
 )

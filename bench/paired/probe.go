@@ -24,7 +24,7 @@ type roundTrips struct{ longest, p99 time.Duration }
 // probeDuring returns the longest round trip of another client while run runs. That client stops
 // before verify, whose requests could stall it too.
 func (t *trial) probeDuring(run func() error, verify step) (time.Duration, error) {
-	trips, err := t.withProbe(run)
+	trips, err := t.withProbe(nil, run)
 	if err != nil {
 		return 0, err
 	}
@@ -32,8 +32,8 @@ func (t *trial) probeDuring(run func() error, verify step) (time.Duration, error
 }
 
 // withProbe runs the probe as a separate process, so that the goroutines and the garbage collector
-// of this one cannot delay it.
-func (t *trial) withProbe(run func() error) (trips roundTrips, err error) {
+// of this one cannot delay it. It sends persistent messages if it is given a durable queue.
+func (t *trial) withProbe(durableQueue []byte, run func() error) (trips roundTrips, err error) {
 	self, err := os.Executable()
 	if err != nil {
 		return trips, err
@@ -48,6 +48,7 @@ func (t *trial) withProbe(run func() error) (trips roundTrips, err error) {
 	if err := cmd.Start(); err != nil {
 		return trips, err
 	}
+	fmt.Fprintf(in, "%s\n", durableQueue) // Wait reports a probe that has exited
 	lines := bufio.NewReader(out)
 	if _, err = lines.ReadString('\n'); err == nil {
 		err = run()
@@ -60,9 +61,14 @@ func (t *trial) withProbe(run func() error) (trips roundTrips, err error) {
 	return trips, err
 }
 
-// probe publishes transient messages to its own queue, one at a time. It prints a line when it has
+// probe publishes and consumes one message at a time. The first line of in names a durable queue
+// for persistent messages, or is empty for transient ones. The probe prints a line when it has
 // started, and its longest round trip and its p99 in ns when in ends.
 func probe(address string, in io.Reader, out io.Writer) error {
+	queue, _, err := bufio.NewReader(in).ReadLine()
+	if err != nil {
+		return err
+	}
 	socket, err := net.Dial("tcp", address)
 	if err != nil {
 		return err
@@ -72,8 +78,15 @@ func probe(address string, in io.Reader, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	queue := fmt.Appendf(nil, "probe-%d", os.Getpid())
-	c.add(&amqp.QueueDeclare{Queue: queue, Exclusive: true, NoWait: true})
+	properties, response := transientProperties, amqp.IDBasicDeliver
+	if len(queue) == 0 {
+		queue = fmt.Appendf(nil, "probe-%d", os.Getpid())
+		c.add(&amqp.QueueDeclare{Queue: queue, Exclusive: true, NoWait: true})
+	} else {
+		// The confirm ends the round trip, because a broker may deliver a message before storing it.
+		properties, response = persistentProperties, amqp.IDBasicAck
+		c.add(&amqp.ConfirmSelect{NoWait: true})
+	}
 	c.add(&amqp.BasicConsume{Queue: queue, NoAck: true})
 	if err := c.call(amqp.IDBasicConsumeOk); err != nil {
 		return err
@@ -88,8 +101,8 @@ func probe(address string, in io.Reader, out io.Writer) error {
 	var longest time.Duration
 	for {
 		began := time.Now()
-		c.addPublish(queue, transientProperties)
-		if err := c.call(amqp.IDBasicDeliver); err != nil {
+		c.addPublish(queue, properties)
+		if err := c.call(response); err != nil {
 			return err
 		}
 		took := time.Since(began)
