@@ -2,8 +2,10 @@
 # Builds FireMQ and runs the paired benchmark. It needs Linux, taskset and two idle cores.
 #
 #   bench/run.sh [SECONDS [ROUNDS]]   the published comparison; rewrites BENCHMARKS.md and the README
+#   bench/run.sh -publish TABLE...    the same for some tables, such as amqp, mqtt or cluster
 #   bench/run.sh FLAG... [LOAD...]    any brokers and loads; bench/run.sh -help lists them
 #   bench/run.sh cluster | spread     shortcuts for two such runs
+#   bench/run.sh cores [LOAD...]      the rate with 1, 2, 4 and more cores, up to those of the machine
 #   bench/run.sh growth [CASE...]     each kind of object at its usual size and at ten times that
 #   bench/run.sh growth -publish      all growth cases; rewrites their table in BENCHMARKS.md
 #   bench/run.sh backlog [CASE...]    backlogs on a simulated cloud volume; needs root, or -dir DIR
@@ -14,6 +16,7 @@
 #   bench/run.sh profile [SECONDS]    CPU and lock shares by component, into .cache/profile.csv
 #
 # BASE=COMMIT adds that commit's build as the broker "base".
+# FIREMQ_LAVINMQ=EXECUTABLE locates LavinMQ. Without it in PATH, the published tables omit its column.
 set -eu
 export CGO_ENABLED=0
 cd "$(dirname "$0")/.."
@@ -25,8 +28,13 @@ go build -C bench/paired -o "$dir" .
 
 case ${1:-0.5} in
 [0-9]*) set -- -publish -turn "${1:-0.5}s" -rounds "${2:-12}" ;;
+-publish) set -- -turn 0.5s "$@" ;;
 cluster) set -- -brokers firemq-cluster,rabbitmq-cluster -turn "${2:-0.5}s" -rounds "${3:-12}" window-1 window-1000 paced-200 ;;
 spread) set -- -brokers firemq,firemq-unpinned -turn "${2:-3}s" -rounds "${3:-4}" spread ;;
+cores)
+	shift
+	set -- -cores -brokers "firemq${BASE:+,base}" -warmup 5s -turn 2s -rounds 3 "$@"
+	;;
 growth)
 	shift
 	set -- -growth -brokers "firemq${BASE:+,base}" "$@"
@@ -55,4 +63,4 @@ if [ -n "${BASE:-}" ]; then
 	set -- -build "base=$dir/base" "$@"
 fi
 "$dir/paired" -build "firemq=$dir/firemq" -rabbitmq "${FIREMQ_RABBITMQ_DIR:-.cache/rabbitmq-4.3}" \
-	-kafka "${FIREMQ_KAFKA_DIR:-.cache/java-kafka}" "$@"
+	-kafka "${FIREMQ_KAFKA_DIR:-.cache/java-kafka}" -lavinmq "${FIREMQ_LAVINMQ:-}" "$@"

@@ -56,9 +56,12 @@ type broker struct {
 	listeners []port // that clients can use
 	shovel    bool   // it runs the shovel of the definitions file
 	leader    int    // the node that clients connect to
-	cores     string
 	processes []*exec.Cmd
 	pids      []int // of the processes and their descendants
+
+	cores, clientCores string // as for taskset
+	unsupported        string // a group of loads that it cannot run although it has their port
+	syncfs             bool   // its confirms flush the whole file system
 
 	topic    string // of the current Kafka load, from its first turn on
 	oldTopic string // deleted when the next load creates its topic
@@ -74,7 +77,7 @@ func (s *settings) start(ctx context.Context, name string) (*broker, error) {
 
 // startOn calls provide for the data directories of the nodes. The caller removes them.
 func (s *settings) startOn(ctx context.Context, name string, provide func(nodes int) ([]string, error)) (*broker, error) {
-	b := &broker{name: name, cores: s.brokerCores}
+	b := &broker{name: name, cores: s.brokerCores, clientCores: s.clientCores}
 	parts := strings.Split(name, "-")
 	options := map[string]*bool{
 		"quorum": &b.quorum, "cluster": &b.cluster, "delayed": &b.delayed,
@@ -92,7 +95,7 @@ func (s *settings) startOn(ctx context.Context, name string, provide func(nodes 
 	b.cluster = b.cluster || b.delayed
 	b.quorum = b.quorum || b.cluster
 	if b.unpinned {
-		b.cores = allCores
+		b.cores, b.clientCores = allCores, allCores
 	}
 	launch, ok := peers[parts[0]]
 	if command := s.builds[parts[0]]; command != nil {
@@ -161,7 +164,8 @@ func (b *broker) nodeAddress(node int, p port) string { return nodeHost + ":" + 
 func (b *broker) address(p port) string { return b.nodeAddress(b.leader, p) }
 
 func (b *broker) supports(l load) bool {
-	return slices.Contains(b.listeners, l.port) && (l.durable || !b.quorum) && (b.shovel || l.name != shovelLoad)
+	return slices.Contains(b.listeners, l.port) && l.group != b.unsupported &&
+		(l.durable || !b.quorum) && (b.shovel || l.name != shovelLoad)
 }
 
 // spawn starts a process of the broker on its cores.

@@ -73,7 +73,7 @@ func (p *pair) record(h *hdrhistogram.Histogram) {
 // windowed publishes as fast as the client can, with at most window messages undelivered.
 func windowed(window int, connect client) func(context.Context, *turn) error {
 	return func(ctx context.Context, t *turn) error {
-		ctx, cancel := context.WithTimeoutCause(ctx, patience+t.turn, errors.New("messages were not delivered"))
+		ctx, cancel := context.WithTimeoutCause(ctx, patience+t.warmup+t.turn, errors.New("messages were not delivered"))
 		defer cancel()
 		p := &pair{broker: t.broker, window: window, slots: make(chan struct{}, window), start: time.Now()}
 		ctx, p.fail = context.WithCancelCause(ctx)
@@ -87,7 +87,7 @@ func windowed(window int, connect client) func(context.Context, *turn) error {
 			return err
 		}
 		latencies := hdrhistogram.New(1, patience.Microseconds(), 3)
-		p.publishFor(ctx, warmup, publish)
+		p.publishFor(ctx, t.warmup, publish)
 		t.begin()
 		p.record(latencies)
 		p.publishFor(ctx, t.turn, publish)
@@ -265,7 +265,8 @@ func pahoMQTT(qos byte) client {
 		}
 		var clients [2]paho.Client
 		for i := range clients {
-			c := paho.NewClient(paho.NewClientOptions().AddBroker("tcp://" + p.broker.address(mqttPort)).SetClientID(rand.Text()[:20]))
+			options := paho.NewClientOptions().AddBroker("tcp://" + p.broker.address(mqttPort)).SetClientID(rand.Text()[:20])
+			c := paho.NewClient(options.SetUsername("guest").SetPassword(password)) // LavinMQ has no anonymous login
 			if err := wait(c.Connect()); err != nil {
 				return nil, err
 			}

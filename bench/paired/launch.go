@@ -34,7 +34,7 @@ func (s *settings) uses(p port) bool {
 
 // writeShovel writes a definitions file if the run has the shovel load. Importing one suppresses
 // the default user, so the file has that too.
-func (s *settings) writeShovel(b *broker) error {
+func (s *settings) writeShovel(b *broker, uri string) error {
 	b.shovel = slices.ContainsFunc(s.loads, func(l load) bool { return l.name == shovelLoad })
 	if !b.shovel {
 		return nil
@@ -47,8 +47,8 @@ func (s *settings) writeShovel(b *broker) error {
 			"hashing_algorithm": "rabbit_password_hashing_sha256"}],
 		"permissions": [{"user": "guest", "vhost": "/", "configure": ".*", "write": ".*", "read": ".*"}],
 		"parameters": [{"vhost": "/", "component": "shovel", "name": "bench", "value": {
-			"src-uri": "amqp://", "src-queue": %q, "dest-uri": "amqp://", "dest-queue": %q}}]
-	}`, base64.StdEncoding.EncodeToString(append([]byte(salt), hash[:]...)), shovelSource, shovelDestination), 0o644)
+			"src-uri": %q, "src-queue": %q, "dest-uri": %q, "dest-queue": %q}}]
+	}`, base64.StdEncoding.EncodeToString(append([]byte(salt), hash[:]...)), uri, shovelSource, uri, shovelDestination), 0o644)
 }
 
 func fireMQ(command []string) launcher {
@@ -62,7 +62,7 @@ func fireMQ(command []string) launcher {
 		for node := range b.nodes() {
 			members = append(members, fmt.Sprintf("%d=%s:%s", node, b.peerHost(), b.port(node, peerPort)))
 		}
-		err := errors.Join(s.writeShovel(b), os.WriteFile(b.path("secret"), []byte(rand.Text()+rand.Text()), 0o600))
+		err := errors.Join(s.writeShovel(b, "amqp://"), os.WriteFile(b.path("secret"), []byte(rand.Text()+rand.Text()), 0o600))
 		for node := range b.nodes() {
 			args := append(slices.Clone(command), "--data", b.dataDir(node), "--log-level", "warn",
 				"--fires", "off", "--tls-cert", b.path(certificateFile), "--tls-key", b.path(keyFile))
@@ -122,7 +122,7 @@ func rabbitMQ(ctx context.Context, s *settings, b *broker) error {
 	if err != nil {
 		return err
 	}
-	err = errors.Join(s.writeShovel(b), os.WriteFile(b.path(".erlang.cookie"), []byte(rand.Text()), 0o400))
+	err = errors.Join(s.writeShovel(b, "amqp://"), os.WriteFile(b.path(".erlang.cookie"), []byte(rand.Text()), 0o400))
 	// A port mapper that Erlang starts itself would outlive the nodes.
 	err = errors.Join(err, b.spawn(nil, filepath.Join(root, "bin/epmd"), "-address", b.peerHost(), "-port", b.port(0, epmdPort)))
 	if err != nil {
@@ -214,19 +214,4 @@ func mosquitto(ctx context.Context, _ *settings, b *broker) error {
 		return err
 	}
 	return b.awaitPorts(ctx, mqttPort)
-}
-
-// lavinMQ needs tcp_nodelay, without which small windows wait for delayed TCP acks.
-func lavinMQ(ctx context.Context, _ *settings, b *broker) error {
-	b.listeners = []port{amqpPort, mqttPort}
-	err := os.WriteFile(b.path("lavinmq.ini"), []byte("[main]\ndata_dir = "+b.dataDir(0)+"\ntcp_nodelay = true\n"), 0o644)
-	if err == nil {
-		err = b.spawn(nil, "lavinmq", "--config", b.path("lavinmq.ini"), "--bind", "127.0.0.1",
-			"--amqp-port", b.port(0, amqpPort), "--mqtt-port", b.port(0, mqttPort), "--http-port", b.port(0, httpPort),
-			"--metrics-http-port", b.port(0, peerPort), "--control-unix-path", b.path("control.sock"))
-	}
-	if err != nil {
-		return err
-	}
-	return b.awaitLogin(ctx)
 }

@@ -86,11 +86,8 @@ var loads = []load{
 
 const shovelLoad, shovelSource, shovelDestination = "shovel", "shovel-source", "shovel-destination"
 
-// findLoads returns the loads with these names or in these groups. The default group is amqp.
+// findLoads returns the loads with these names or in these groups.
 func findLoads(names []string) (found []load, err error) {
-	if len(names) == 0 {
-		names = []string{"amqp"}
-	}
 	for _, name := range names {
 		before := len(found)
 		for _, l := range loads {
@@ -133,7 +130,7 @@ func generate(p port, o bench.Options) func(context.Context, *turn) error {
 		o := o
 		o.URL = map[port]string{amqpPort: "amqp://", tlsPort: "amqps://", firePort: "fire://"}[p] + t.broker.address(p)
 		o.Consumers = cmp.Or(o.Consumers, 1)
-		o.Warmup, o.Duration = warmup, t.turn
+		o.Warmup, o.Duration = t.warmup, t.turn
 		o.OnBegin, o.OnEnd = t.begin, t.end
 		if p == tlsPort {
 			o.CAFile = t.broker.path(certificateFile)

@@ -26,11 +26,13 @@ type settings struct {
 	loads       []load
 	rounds      int
 	turn        time.Duration
+	warmup      time.Duration
 	limit       float64
 	brokerCores string
 	clientCores string
 	rabbitDir   string
 	kafkaDir    string
+	lavinPath   string // empty: search PATH
 	perfTest    string
 	out         io.Writer
 
@@ -46,6 +48,8 @@ type settings struct {
 }
 
 const usage = `Usage: bench/run.sh [flags] [load or group ...]
+       bench/run.sh -publish [flags] [table ...]
+       bench/run.sh cores [flags] [load or group ...]
        bench/run.sh growth [flags] [case or fixture ...]
        bench/run.sh backlog [flags] [case ...]
        bench/run.sh mixed [flags]
@@ -88,12 +92,15 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	brokers := f.String("brokers", "firemq,rabbitmq", "comma-separated `names`")
 	f.IntVar(&s.rounds, "rounds", 12, "rounds of each load")
 	f.DurationVar(&s.turn, "turn", 400*time.Millisecond, "measured time of a turn")
+	f.DurationVar(&s.warmup, "warmup", warmup, "unmeasured time at the start of a turn, except for streams and Kafka")
 	f.Float64Var(&s.limit, "limit", 0, "fail if the first broker costs more than this multiple of another, beyond the error")
 	f.StringVar(&s.brokerCores, "broker-cores", "0", "`cores` of the brokers, as for taskset")
 	f.StringVar(&s.clientCores, "client-cores", "1", "`cores` of the clients")
 	f.StringVar(&s.rabbitDir, "rabbitmq", ".cache/rabbitmq-4.3", "conda environment with RabbitMQ")
 	f.StringVar(&s.kafkaDir, "kafka", ".cache/java-kafka", "directory with the JAR files of Apache Kafka")
 	f.StringVar(&s.perfTest, "perftest", ".cache/perftest", "directory with the JAR files of RabbitMQ PerfTest")
+	f.StringVar(&s.lavinPath, "lavinmq", "", "`executable` of LavinMQ (default: lavinmq in PATH)")
+	cores := f.Bool("cores", false, "measure the loads with 1, 2, 4 and more cores for the broker")
 	f.BoolVar(&s.growth, "growth", false, "measure growth cases instead of loads")
 	f.Float64Var(&s.scale, "scale", 1, "`factor` for the sizes and the periods of growth cases, backlog cases and the mixed load, except -quiet")
 	backlog := f.Bool("backlog", false, "measure backlog cases instead of loads")
@@ -111,6 +118,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		fmt.Fprint(f.Output(), usage)
 		f.PrintDefaults()
 		fmt.Fprint(f.Output(), "\n", describeLoads(), "\n", describeFixtures(), "\n", describeBacklogCases())
+		fmt.Fprintln(f.Output(), "\nTables of -publish:", strings.Join(publishedTables(), ", "))
 	}
 	if err := f.Parse(args); err != nil {
 		return err
@@ -127,6 +135,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return probe(*probed, os.Stdin, out)
 	case *delayed != "":
 		return runProxy(ctx, strings.Split(*delayed, ","))
+	case *cores && *publish:
+		return errors.New("the cores case has no published table: omit -publish")
 	case *mixed && f.NArg() > 0:
 		return fmt.Errorf("unexpected argument %q: the mixed load takes only flags", f.Arg(0))
 	case *mixed && *publish:
@@ -143,16 +153,25 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	case s.growth:
 		_, err := s.measureGrowth(ctx, f.Args())
 		return err
-	}
-	var err error
-	if s.loads, err = findLoads(f.Args()); err != nil {
-		return err
-	}
-	switch {
 	case *tables:
 		return rewriteDocuments(".")
 	case *publish:
-		return s.publish(ctx)
+		return s.publish(ctx, f.Args())
+	}
+	names := f.Args()
+	if len(names) == 0 {
+		names = []string{"amqp"}
+		if *cores {
+			names = []string{"cores"}
+		}
+	}
+	var err error
+	s.loads, err = findLoads(names)
+	if err != nil {
+		return err
+	}
+	if *cores {
+		return s.measureCores(ctx)
 	}
 	samples, err := s.compare(ctx)
 	return errors.Join(err, s.checkLimit(samples))

@@ -53,12 +53,12 @@ func parsePerfTest(line string) (s perfTestSample, ok bool) {
 
 // perfTest measures from one of PerfTest's samples to the next, so its turns last one second.
 func perfTest(ctx context.Context, t *turn) (err error) {
-	b, settle := t.broker, warmup
+	b, settle := t.broker, t.warmup
 	if b.perfTest == nil {
 		if b.perfTest, err = startPerfTest(ctx, t); err != nil {
 			return err
 		}
-		settle = perfTestWarmup
+		settle = max(settle, perfTestWarmup)
 	}
 	p := b.perfTest
 	if err := procgroup.Suspend(p.cmd, false); err != nil {

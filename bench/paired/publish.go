@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	resultsDir  = "bench/results"
-	turnsFile   = "turns.csv"
-	machineFile = "machine.txt"
+	resultsDir    = "bench/results"
+	turnsFile     = "turns.csv"
+	machineSuffix = "-machine.txt" // after the name of a table
 
 	growthFile        = "growth.csv"
 	growthMachineFile = "growth-machine.txt"
@@ -33,37 +33,117 @@ const (
 	mixedPlotFile    = "mixed.svg"
 )
 
-// published are the runs behind BENCHMARKS.md. RabbitMQ gets plugins only in the second.
-var published = []struct{ brokers, loads string }{
-	{"firemq rabbitmq rabbitmq-quorum", "amqp"},
-	{"firemq rabbitmq mosquitto", "amqp10 mqtt stomp streams shovel"},
-	{"firemq kafka kafka-fsync", "kafka"},
-	{"firemq-cluster rabbitmq-cluster", "window-1 window-1000 paced-200"},
-	{"firemq-delayed rabbitmq-delayed", "window-1 window-1000"},
+// comparison is a run of FireMQ, which is the first broker, beside its peers.
+type comparison struct {
+	table          string // its section in BENCHMARKS.md
+	brokers, loads string
+	note           string // added to the titles of its loads
 }
 
-func (s *settings) publish(ctx context.Context) (err error) {
-	var all []sample
-	for _, run := range published {
-		s.brokers = strings.Fields(run.brokers)
-		if s.loads, err = findLoads(strings.Fields(run.loads)); err != nil {
+// published are the runs behind BENCHMARKS.md. Each starts its own brokers, so a table does not
+// depend on which others are measured with it.
+var published = []comparison{
+	{"amqp", "firemq rabbitmq rabbitmq-quorum lavinmq", "amqp", ""},
+	{"amqp10", "firemq rabbitmq", "amqp10", ""},
+	{"mqtt", "firemq rabbitmq mosquitto lavinmq", "mqtt", ""},
+	{"stomp", "firemq rabbitmq", "stomp", ""},
+	{"streams", "firemq rabbitmq", "streams", ""},
+	{"kafka", "firemq kafka kafka-fsync", "kafka", ""},
+	{"shovel", "firemq rabbitmq lavinmq", "shovel", ""},
+	{"cluster", "firemq-cluster rabbitmq-cluster", "window-1 window-1000 paced-200", ""},
+	{"cluster", "firemq-delayed rabbitmq-delayed", "window-1 window-1000", ", 1 ms between nodes"},
+}
+
+func publishedTables() (tables []string) {
+	for _, c := range published {
+		tables = append(tables, c.table)
+	}
+	return slices.Compact(tables)
+}
+
+func comparisonsOf(table string) []comparison {
+	return slices.DeleteFunc(slices.Clone(published), func(c comparison) bool { return c.table != table })
+}
+
+func (c comparison) findLoads() []load {
+	found, err := findLoads(strings.Fields(c.loads))
+	if err != nil {
+		panic("BUG: " + err.Error())
+	}
+	return found
+}
+
+func (c comparison) includes(s sample) bool {
+	return slices.Contains(strings.Fields(c.brokers), s.broker) &&
+		slices.ContainsFunc(c.findLoads(), func(l load) bool { return l.name == s.load })
+}
+
+// publish measures these tables, or all. It saves each at once, so a failure keeps the earlier ones.
+func (s *settings) publish(ctx context.Context, tables []string) error {
+	known := publishedTables()
+	if len(tables) == 0 {
+		tables = known
+	}
+	for _, table := range tables {
+		if !slices.Contains(known, table) {
+			return fmt.Errorf("unknown table %q: -publish takes %s", table, strings.Join(known, ", "))
+		}
+	}
+	lavinVersion, err := s.lavinVersion(ctx)
+	if err != nil {
+		return err
+	}
+	// This comes first, because the commit can change meanwhile.
+	machine, err := describeMachine(fmt.Sprintf("in %d rounds of %v", s.rounds, s.turn))
+	if err != nil {
+		return err
+	}
+	for _, table := range tables {
+		if err := s.publishTable(ctx, table, machine, lavinVersion); err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+func (s *settings) publishTable(ctx context.Context, table, machine, lavinVersion string) error {
+	file := filepath.Join(resultsDir, turnsFile)
+	old, err := readSamples(file)
+	if err != nil {
+		return err
+	}
+	var fresh results
+	s.delays = nil
+	for _, c := range comparisonsOf(table) {
+		s.brokers, s.loads = strings.Fields(c.brokers), c.findLoads()
+		switch i := slices.Index(s.brokers, "lavinmq"); {
+		case i >= 0 && lavinVersion == "":
+			fmt.Fprintf(s.out, "LavinMQ was not found, so the table %s omits it; %s.\n", table, lavinHint)
+			s.brokers = slices.Delete(s.brokers, i, i+1)
+		case i >= 0:
+			machine += fmt.Sprintf("LavinMQ's version was %s.\n", lavinVersion)
 		}
 		samples, err := s.compare(ctx)
 		if err != nil {
 			return err
 		}
-		all = append(all, samples...)
+		fresh = append(fresh, samples...)
 	}
-	machine, err := describeMachine(fmt.Sprintf("in %d rounds of %v", s.rounds, s.turn))
-	if err != nil {
-		return err
+	if len(s.delays) > 0 {
+		machine += fmt.Sprintf("The proxy between cluster nodes added a median of %s ms to a round trip.\n", number(median(s.delays), 3))
 	}
-	machine += fmt.Sprintf("The proxy between cluster nodes added a median of %s ms to a round trip.\n", number(median(s.delays), 3))
 	return errors.Join(
-		writeSamples(filepath.Join(resultsDir, turnsFile), all),
-		os.WriteFile(filepath.Join(resultsDir, machineFile), []byte(machine), 0o644),
+		writeSamples(file, results(old).replace(table, fresh)),
+		os.WriteFile(filepath.Join(resultsDir, table+machineSuffix), []byte(machine), 0o644),
 		rewriteDocuments("."))
+}
+
+// replace removes all samples of a table, because ratios are valid only within one run.
+func (r results) replace(table string, fresh results) results {
+	for _, c := range comparisonsOf(table) {
+		r = slices.DeleteFunc(r, c.includes)
+	}
+	return append(r, fresh...)
 }
 
 func (s *settings) publishGrowth(ctx context.Context, names []string) error {

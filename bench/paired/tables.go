@@ -12,22 +12,10 @@ import (
 )
 
 var brokerTitles = map[string]string{
-	"firemq": "FireMQ", "firemq-cluster": "FireMQ", "mosquitto": "mosquitto",
+	"firemq": "FireMQ", "firemq-cluster": "FireMQ", "mosquitto": "mosquitto", "lavinmq": "LavinMQ",
 	"rabbitmq": "RabbitMQ", "rabbitmq-quorum": "RabbitMQ quorum", "rabbitmq-cluster": "RabbitMQ cluster",
 	"rabbitmq-delayed": "RabbitMQ cluster", "kafka": "Kafka", "kafka-fsync": "Kafka with fsync",
 }
-
-// pairings list each form of FireMQ with its peers, and what its rows add to the title of a load.
-var pairings = []struct {
-	own, note string
-	peers     []string
-}{
-	{"firemq", "", []string{"rabbitmq", "rabbitmq-quorum", "mosquitto", "kafka", "kafka-fsync"}},
-	{"firemq-cluster", "", []string{"rabbitmq-cluster"}},
-	{"firemq-delayed", delayNote, []string{"rabbitmq-delayed"}},
-}
-
-const delayNote = ", 1 ms between nodes"
 
 // results are the samples of the published comparison.
 type results []sample
@@ -57,21 +45,16 @@ func rewriteDocuments(root string) error {
 	}
 	r := results(samples)
 	sections := map[string]string{
-		"machine":  readText(filepath.Join(root, resultsDir, machineFile)),
 		"headline": r.headline(), "wins": r.wins(), "memory": r.memory(),
-		"amqp":    r.table("amqp", "firemq", "rabbitmq", "rabbitmq-quorum"),
-		"mqtt":    r.table("mqtt", "firemq", "rabbitmq", "mosquitto"),
-		"kafka":   r.table("kafka", "firemq", "kafka", "kafka-fsync"),
-		"cluster": r.clusterTable(),
-		"growth":  readText(filepath.Join(root, resultsDir, growthMachineFile)) + "\n" + growth.table("firemq"),
-		"mixed":   readText(filepath.Join(root, resultsDir, mixedMachineFile)) + "\n" + mixed.table(),
-		"volume":  volumeHeadline(mixed, backlogs),
+		"growth": readText(filepath.Join(root, resultsDir, growthMachineFile)) + "\n" + growth.table("firemq"),
+		"mixed":  readText(filepath.Join(root, resultsDir, mixedMachineFile)) + "\n" + mixed.table(),
+		"volume": volumeHeadline(mixed, backlogs),
 	}
 	if len(backlogs) > 0 {
 		sections["backlog"] = readText(filepath.Join(root, resultsDir, backlogMachineFile)) + "\n" + backlogs.table()
 	}
-	for _, group := range []string{"amqp10", "stomp", "streams", "shovel"} {
-		sections[group] = r.table(group, "firemq", "rabbitmq")
+	for _, table := range publishedTables() {
+		sections[table] = readText(filepath.Join(root, resultsDir, table+machineSuffix)) + "\n" + r.table(table)
 	}
 	for _, name := range []string{"BENCHMARKS.md", "README.md"} {
 		file := filepath.Join(root, name)
@@ -119,14 +102,22 @@ func (r results) medians(load string, brokers []string, m metric) string {
 	return strings.Join(list, " / ")
 }
 
-func (r results) table(group string, brokers ...string) string {
-	return markdown(slices.Insert(r.rows(group, "", brokers...), 0, tableHeader(brokers[1:]...)))
+// measured returns the brokers of a comparison, without the peers that were not installed.
+func (r results) measured(c comparison) []string {
+	brokers := strings.Fields(c.brokers)
+	peers := slices.DeleteFunc(brokers[1:], func(peer string) bool {
+		return !slices.ContainsFunc(r, func(s sample) bool { return s.broker == peer && c.includes(s) })
+	})
+	return brokers[:1+len(peers)]
 }
 
-func (r results) clusterTable() string {
-	return markdown(slices.Concat([][]string{tableHeader("rabbitmq-cluster")},
-		r.rows("", "", "firemq-cluster", "rabbitmq-cluster"),
-		r.rows("", delayNote, "firemq-delayed", "rabbitmq-delayed")))
+func (r results) table(name string) string {
+	comparisons := comparisonsOf(name)
+	rows := [][]string{tableHeader(r.measured(comparisons[0])[1:]...)}
+	for _, c := range comparisons {
+		rows = append(rows, r.rows(c)...)
+	}
+	return markdown(rows)
 }
 
 func tableHeader(peers ...string) []string {
@@ -137,15 +128,16 @@ func tableHeader(peers ...string) []string {
 	return append(header, "Kernel, µs", "Messages per second", "p50, ms")
 }
 
-// rows has the loads of a group, or all loads, that the first broker has run.
-func (r results) rows(group, note string, brokers ...string) (rows [][]string) {
+// rows has the loads that FireMQ has run.
+func (r results) rows(c comparison) (rows [][]string) {
+	brokers := r.measured(c)
 	own, peers := brokers[0], brokers[1:]
-	for _, l := range loads {
+	for _, l := range c.findLoads() {
 		cost := geometricMean(values(r, l.name, own, cpu))
-		if cost.value == 0 || group != "" && l.group != group {
+		if cost.value == 0 {
 			continue
 		}
-		row := []string{l.title + note, fmt.Sprintf("%s ±%.0f%%", number(cost.value, 2), 100*cost.err)}
+		row := []string{l.title + c.note, fmt.Sprintf("%s ±%.0f%%", number(cost.value, 2), 100*cost.err)}
 		for _, peer := range peers {
 			row = append(row, r.lead(l.name, peer, own))
 		}
@@ -158,9 +150,17 @@ func (r results) rows(group, note string, brokers ...string) (rows [][]string) {
 }
 
 func (r results) headline() string {
-	rows := [][]string{{"Load", "Classic queue", "Quorum queue"}}
+	peers := r.measured(comparisonsOf("amqp")[0])[1:]
+	rows := [][]string{{"Load"}}
+	for _, peer := range peers {
+		rows[0] = append(rows[0], brokerTitles[peer])
+	}
 	for _, load := range []string{"window-1000", "perftest", "window-1", "paced", "1m"} {
-		rows = append(rows, []string{titleOf(load), r.lead(load, "rabbitmq", "firemq"), r.lead(load, "rabbitmq-quorum", "firemq")})
+		row := []string{titleOf(load)}
+		for _, peer := range peers {
+			row = append(row, r.lead(load, peer, "firemq"))
+		}
+		rows = append(rows, row)
 	}
 	return markdown(rows)
 }
@@ -190,10 +190,11 @@ func volumeHeadline(mixed mixedResults, backlogs backlogResults) string {
 // wins lists every figure in which a peer is better by more than the error.
 func (r results) wins() string {
 	rows := [][]string{{"Load", "Peer", "Figure", "FireMQ / peer"}}
-	for _, l := range loads {
-		for _, p := range pairings {
-			for _, peer := range p.peers {
-				rows = append(rows, r.winsOf(l.name, groupTitles[l.group]+l.title+p.note, p.own, peer)...)
+	for _, c := range published {
+		brokers := r.measured(c)
+		for _, l := range c.findLoads() {
+			for _, peer := range brokers[1:] {
+				rows = append(rows, r.winsOf(l.name, groupTitles[l.group]+l.title+c.note, brokers[0], peer)...)
 			}
 		}
 	}
@@ -222,7 +223,7 @@ var groupTitles = map[string]string{"amqp10": "AMQP 1.0: ", "mqtt": "MQTT: ", "s
 // memory has the range over all loads of each broker's median.
 func (r results) memory() string {
 	rows := [][]string{{"Broker", "Resident memory, MiB"}}
-	for _, b := range []string{"firemq", "rabbitmq", "rabbitmq-quorum", "mosquitto", "kafka"} {
+	for _, b := range []string{"firemq", "rabbitmq", "rabbitmq-quorum", "lavinmq", "mosquitto", "kafka"} {
 		var sizes []float64
 		for _, l := range loads {
 			if size := median(values(r, l.name, b, memory)); size > 0 {

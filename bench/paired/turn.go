@@ -21,7 +21,7 @@ import (
 	"github.com/firemq/firemq/bench"
 )
 
-// warmup is the unmeasured start of each turn.
+// warmup is the default for the unmeasured start of each turn.
 const warmup = 100 * time.Millisecond
 
 // turn is one broker's turn at a load. The load calls begin and end around the measured time, and
@@ -49,12 +49,15 @@ type reading struct {
 var errStalled = errors.New("no message was delivered")
 
 func (t *turn) take(ctx context.Context, l load) error {
-	cores := t.clientCores
-	if t.broker.unpinned {
-		cores = allCores
-	}
-	if err := pinSelf(cores); err != nil {
+	if err := pinSelf(t.broker.clientCores); err != nil {
 		return err
+	}
+	if t.broker.syncfs {
+		// Otherwise this broker would pay for the unflushed writes of the previous turn.
+		err := exec.CommandContext(ctx, "sync", "--file-system", t.broker.dataDir(0)).Run()
+		if err != nil {
+			return fmt.Errorf("flush the file system: %w", err)
+		}
 	}
 	stopScraping := func() error { return nil }
 	if t.broker.scraped {

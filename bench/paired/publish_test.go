@@ -1,0 +1,60 @@
+//go:build linux
+
+package main
+
+import (
+	"io"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func twoRounds(load string, cost float64, brokers ...string) (r results) {
+	for _, b := range brokers {
+		r = append(r, sample{load, b, 1, [metrics]float64{cpu: cost}}, sample{load, b, 2, [metrics]float64{cpu: cost}})
+	}
+	return r
+}
+
+// A peer that is missing from the new run must go too, or its ratio would mix two runs.
+func TestReplaceKeepsOtherTables(t *testing.T) {
+	amqp := twoRounds("window-1", 1, "firemq", "lavinmq")
+	mqtt := twoRounds("paho-qos0", 1, "firemq", "lavinmq")
+	cluster := twoRounds("window-1", 1, "firemq-cluster", "rabbitmq-delayed")
+	for _, c := range []struct {
+		table       string
+		kept, fresh results
+	}{
+		{"amqp", slices.Concat(mqtt, cluster), twoRounds("window-1", 2, "firemq")},
+		{"cluster", slices.Concat(amqp, mqtt), twoRounds("paced-200", 2, "firemq-cluster")},
+	} {
+		got := slices.Concat(amqp, mqtt, cluster).replace(c.table, c.fresh)
+		if !slices.Equal(got, slices.Concat(c.kept, c.fresh)) {
+			t.Errorf("%s: %v", c.table, got)
+		}
+	}
+}
+
+func TestOnlyMeasuredPeersHaveColumns(t *testing.T) {
+	for _, load := range []string{"window-1", "paho-qos0"} {
+		r := slices.Concat(twoRounds("window-1", 1, "firemq", "rabbitmq"), twoRounds(load, 2, "lavinmq"))
+		for _, text := range []string{r.table("amqp"), r.headline()} {
+			if strings.Contains(text, "LavinMQ") != (load == "window-1") {
+				t.Errorf("LavinMQ ran %s:\n%s", load, text)
+			}
+		}
+	}
+}
+
+func TestPublishChecksItsArgumentsFirst(t *testing.T) {
+	for want, args := range map[string][]string{
+		`unknown table "window-1"`: {"-publish", "amqp", "window-1"},
+		lavinHint:                  {"-publish", "-lavinmq", filepath.Join(t.TempDir(), "missing"), "amqp"},
+	} {
+		err := run(t.Context(), args, io.Discard)
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%v: %v", args, err)
+		}
+	}
+}
