@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime"
 	"sync"
 	"syscall"
 	"time"
@@ -24,6 +25,7 @@ const (
 	diskRequestsPerSecond = 3000
 	diskBytesPerSecond    = 125 * mebibyte
 	diskMaxRequest        = 256 << 10
+	diskQueueDepth        = 32
 	diskBurst             = 20 * time.Millisecond // the idle time that the disk can make up for
 )
 
@@ -40,6 +42,9 @@ type cloudDisk struct {
 // serveDisk serves an image under its own name in dir, until dir is unmounted. It prints a line
 // when it is ready.
 func serveDisk(image, dir string, out io.Writer) error {
+	// Each request sleeps in a system call. Without spare Ps, the runtime would poll for such threads,
+	// and take that CPU time from the brokers.
+	runtime.GOMAXPROCS(2 * diskQueueDepth)
 	file, err := os.OpenFile(image, os.O_RDWR, 0)
 	if err != nil {
 		return err
@@ -51,7 +56,7 @@ func serveDisk(image, dir string, out io.Writer) error {
 	}
 	root := &fs.Inode{}
 	server, err := fs.Mount(dir, root, &fs.Options{
-		MountOptions: fuse.MountOptions{DirectMount: true, MaxWrite: diskMaxRequest, MaxBackground: 32, ExtraCapabilities: fuse.CAP_ASYNC_DIO},
+		MountOptions: fuse.MountOptions{DirectMount: true, MaxWrite: diskMaxRequest, MaxBackground: diskQueueDepth, ExtraCapabilities: fuse.CAP_ASYNC_DIO},
 		OnAdd: func(ctx context.Context) {
 			disk := &cloudDisk{file: file, size: info.Size()}
 			root.AddChild(info.Name(), root.NewPersistentInode(ctx, disk, fs.StableAttr{}), false)
