@@ -7,7 +7,7 @@ import (
 
 // newFS returns the data directory of the broker that holds l.
 func (n *Node) newFS(l *lease) *replica.FS {
-	fsys := replica.NewFS(n.disk.store, n.cfg.Dir, func(entry []byte) (uint64, error) { return n.commit(l, entry) })
+	fsys := replica.NewFS(n.disk.store, n.cfg.Dir, func(entry []byte) replica.Wait { return n.propose(l, entry) })
 	fsys.Format = func() int { return dataformat.OfCluster(n.currentView().membership.Version) }
 	n.capacity.Store(newCapacity(n.currentView().membership, n.reachable(), tailStep))
 	fsys.Admit = func(used, size int64) error { return n.capacity.Load().admit(used, size) }
@@ -15,20 +15,43 @@ func (n *Node) newFS(l *lease) *replica.FS {
 	return fsys
 }
 
-// commit implements replica.Commit.
-func (n *Node) commit(l *lease, entry []byte) (uint64, error) {
+// propose implements replica.Propose.
+func (n *Node) propose(l *lease, entry []byte) replica.Wait {
 	if limiter := n.writeLimit.Load(); limiter != nil {
-		limiter.WaitN(l.ctx, len(entry)) // the end of the lease is handled below
+		limiter.WaitN(l.ctx, len(entry)) // submit handles the end of the lease
 	}
+	return l.submit(n.proposals, entry).wait
+}
+
+// submit queues an entry for the Raft goroutine. It drops one only after the end of the lease, when
+// the core refuses all later ones.
+func (l *lease) submit(queue chan<- proposal, entry []byte) proposal {
 	p := proposal{l, entry, make(chan outcome, 1)}
 	select {
-	case n.proposals <- p:
+	case queue <- p:
 	case <-l.ctx.Done():
 	}
+	return p
+}
+
+func (p proposal) wait() (uint64, error) {
 	select {
 	case o := <-p.done:
 		return o.index, o.err
-	case <-l.ctx.Done():
+	case <-p.lease.ctx.Done():
 		return 0, ErrNotLeader
+	}
+}
+
+// batchSteps, times tailStep, bounds the proposals that share an fsync. The leader sends no heartbeats
+// during that fsync, so it must be short even on a slow disk.
+const batchSteps = 2
+
+// proposeQueued proposes p together with the changes that wait behind it.
+func (c *core) proposeQueued(p proposal, queue <-chan proposal) {
+	c.propose(p)
+	for size := len(p.entry); size < batchSteps*c.tailStep && len(queue) > 0; size += len(p.entry) {
+		p = <-queue
+		c.propose(p)
 	}
 }

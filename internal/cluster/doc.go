@@ -7,8 +7,12 @@
 // core is the deterministic part, without goroutines, clocks or sockets, and the simulation tests
 // it. Node drives a core from one goroutine and adds the peer connections.
 //
+// A large write keeps several entries in flight, and the entries that wait share one fsync. The
+// leader sends them before its own fsync, and followers receive the next ones during theirs.
+//
 // Invariants:
-//   - A change returns only after a majority has fsynced it.
+//   - A Sync, or a change of a name, returns only after a majority has fsynced it.
+//   - No append applies after an earlier one to the same file has failed.
 //   - Votes and append acknowledgements are sent only after the WAL is synced.
 //   - A broker changes files only under its lease, which ends with the term or a dropped proposal.
 //   - The WAL is truncated only up to the durable state's index.

@@ -38,6 +38,8 @@ func TestSimulationDetectsMutations(t *testing.T) {
 		{"files of a trailing state", "replica/refill.go", "c.synced >= 0 || c.resynced", "c.resynced"},
 		{"entries of unsynced files", "state.go", "d.releasable(s.Index)", "s.Index"},
 		{"refill at a start", "member.go", "s.disk.removedBy(s.log.Entries)", "nil"},
+		{"wait for appends in flight", "replica/handle.go", "h.awaitAll()\n", "\n"},
+		{"admission of appends in flight", "replica/fs.go", "used := r.admitted.Add(size) +", "r.admitted.Add(size); used := size +"},
 		{"nonces", "lineage.go", " || differ(own.Nonce, p.Nonce)", ""},
 	} {
 		source, err := os.ReadFile(m.file)
@@ -51,7 +53,7 @@ func TestSimulationDetectsMutations(t *testing.T) {
 		noError(t, os.WriteFile(mutant, []byte(strings.Replace(string(source), m.from, m.to, 1)), 0o600))
 		noError(t, os.WriteFile(overlay, encodeJSON(map[string]any{"Replace": map[string]string{m.file: mutant}}), 0o600))
 		cmd := exec.Command("go", "test", "-vet=off", "-overlay", overlay, "-failfast",
-			"-run=^TestSimulation(|OfMembership|OfRollbacks|OfLogDamage)$", ".")
+			"-run=^TestSimulation(|OfMembership|OfRollbacks|OfLogDamage|OfPipelines)$", ".")
 		cmd.Env = append(os.Environ(), "FIREMQ_SEED=1", "FIREMQ_SEEDS=500")
 		out, _ := cmd.CombinedOutput()
 		if _, finding, found := strings.Cut(string(out), "invariant violated with"); found {

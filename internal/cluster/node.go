@@ -105,7 +105,7 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	n := &Node{
 		cfg: cfg, process: rand.Text(), started: time.Now(), reserve: newReserve(cfg.Dir),
 		appends: make(chan *pb.Message, 256), inbox: make(chan *pb.Message, 1024),
-		proposals: make(chan proposal, 8), calls: make(chan func(*core)),
+		proposals: make(chan proposal, 64), calls: make(chan func(*core)),
 		transferLimit: rate.NewLimiter(transferRate, 4*replica.ChunkSize),
 		links:         map[string]*link{}, catchUps: map[string]catchUp{}, claims: claims{},
 		changed: make(chan struct{}),
@@ -276,7 +276,7 @@ func (n *Node) run(c *core) (err error) {
 		case m := <-n.appends:
 			err = c.step(m)
 		case p := <-n.proposals:
-			c.propose(p)
+			c.proposeQueued(p, n.proposals)
 		case f := <-n.calls:
 			f(c)
 		case <-ticker.C:

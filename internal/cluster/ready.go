@@ -55,7 +55,6 @@ func (c *core) nextWork() *work {
 	}
 	// Raft does not sync the commit index alone. After a restart the member would then use the previous
 	// membership, in which a majority of the current voters may be unable to elect a leader.
-	isChange := func(e *pb.Entry) bool { return e.GetType() == pb.EntryConfChange }
 	w.MustSync = w.MustSync || slices.ContainsFunc(w.CommittedEntries, isChange)
 	if s, ok := c.snapshotOf(w); ok {
 		c.lineage = s.lineage()
@@ -84,22 +83,17 @@ func (c *core) retry() error {
 
 func (c *core) finish(w *work) error {
 	if !w.saved {
+		if err := c.applyAll(c.confirmable(w)); err != nil {
+			return err
+		}
 		if err := c.save(w); err != nil {
 			return fmt.Errorf("write Raft log: %w", err)
 		}
 		w.saved = true
 		c.sendAll(w, false)
 	}
-	for _, e := range w.CommittedEntries {
-		if e.GetIndex() <= c.applied.Index {
-			continue // before the disk was full
-		}
-		if err := c.apply(e); err != nil {
-			return fmt.Errorf("apply log entry %d: %w", e.GetIndex(), err)
-		}
-		if c.onApply != nil {
-			c.onApply(e)
-		}
+	if err := c.applyAll(w.CommittedEntries); err != nil {
+		return err
 	}
 	c.raw.Advance(w.Ready)
 	for _, m := range w.unsent {
@@ -109,6 +103,33 @@ func (c *core) finish(w *work) error {
 		}
 	}
 	c.trimTail()
+	return nil
+}
+
+// confirmable returns the committed entries whose writers need not wait for the fsync of w. The log
+// of a lease only grows, so its term and all entries up to lastIndex are synced already.
+func (c *core) confirmable(w *work) []*pb.Entry {
+	needsSync := func(e *pb.Entry) bool { return isChange(e) || e.GetIndex() > c.lastIndex() }
+	if c.lease == nil || slices.ContainsFunc(w.CommittedEntries, needsSync) {
+		return nil
+	}
+	return w.CommittedEntries
+}
+
+func isChange(e *pb.Entry) bool { return e.GetType() == pb.EntryConfChange }
+
+func (c *core) applyAll(entries []*pb.Entry) error {
+	for _, e := range entries {
+		if e.GetIndex() <= c.applied.Index {
+			continue // before the fsync, or before the disk was full
+		}
+		if err := c.apply(e); err != nil {
+			return fmt.Errorf("apply log entry %d: %w", e.GetIndex(), err)
+		}
+		if c.onApply != nil {
+			c.onApply(e)
+		}
+	}
 	return nil
 }
 
@@ -123,8 +144,10 @@ func (c *core) sendAll(w *work, fromLeader bool) {
 		if m.GetTerm() < c.hard.GetTerm() {
 			continue
 		}
-		// The next append or heartbeat carries the commit index too. This halves the messages.
-		if isAppend && len(m.Entries) == 0 && len(w.CommittedEntries) > 0 && len(c.pending) > 0 {
+		// The next append or heartbeat carries the commit index too. This halves the messages. A follower
+		// whose window is full still needs the empty append, which reveals a loss of the earlier ones.
+		onlyCommits := isAppend && len(m.Entries) == 0 && m.GetIndex() >= c.lastIndex()
+		if onlyCommits && len(w.CommittedEntries) > 0 && len(c.pending) > 0 {
 			continue
 		}
 		// Raft repeats a probe at every heartbeat, and large ones would pile up on a slow link. An empty

@@ -136,7 +136,7 @@ type reservedFile struct {
 	reserve *reserve
 }
 
-// Unwrap serves vfs.AwaitWriteback.
+// Unwrap serves vfs.StartWriteback and vfs.AwaitWriteback.
 func (f reservedFile) Unwrap() vfs.File { return f.File }
 
 func (f reservedFile) WriteAt(p []byte, off int64) (int, error) {

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -23,7 +22,7 @@ import (
 // repetitions.
 func TestSimulationOfBrokers(t *testing.T) {
 	simulate(t, threeNodes, func(s *simulation) {
-		w := &brokerRun{s: s, commits: make(chan proposal), ledger: newLedger(s.rng)}
+		w := &brokerRun{s: s, ledger: newLedger(s.rng)}
 		w.format.Store(int64(dataformat.OfCluster(maxVersion)))
 		s.history.sampling = 100
 		if s.chance(4) { // a rolling upgrade that ends at some time
@@ -37,13 +36,13 @@ func TestSimulationOfBrokers(t *testing.T) {
 		s.settle()
 		w.verify()
 	}, "promotion", "message", "transaction", "state", "ack", "compaction",
-		"failed commit", "cut", "power loss", "replace", "repair", "snapshot")
+		"failed commit", "failed pipeline", "cut", "power loss", "replace", "repair", "snapshot")
 }
 
-// brokerRun drives the simulation while it waits for a broker, whose commits arrive one at a time.
+// brokerRun drives the simulation while it waits for a broker.
 type brokerRun struct {
 	s       *simulation
-	commits chan proposal
+	commits chan proposal // of the current broker
 	ledger  *ledger
 	format  atomic.Int64
 
@@ -64,29 +63,33 @@ func (w *brokerRun) await(f func() error) error {
 		case err := <-done:
 			return err
 		case p := <-w.commits:
-			p.done <- w.commit(p)
+			w.commit(p)
 		case <-timeout:
 			w.s.must(errors.New("the broker hangs"))
 		}
 	}
 }
 
-// commit lets the cluster run until the outcome of a proposal is known.
-func (w *brokerRun) commit(p proposal) outcome {
+// commit lets the cluster run until p, and the proposals that arrive meanwhile, have their outcomes.
+func (w *brokerRun) commit(p proposal) {
 	s, n := w.s, w.leader
-	op, err := replica.DecodeOp(p.entry)
-	s.must(err)
-	if op.Kind == replica.Cut {
-		s.events["cut"]++
-	}
-	var result *outcome
-	for proposed, steps := false, 0; result == nil && p.lease.ctx.Err() == nil; steps++ {
+	batch := []proposal{p}
+	var results []outcome
+	n.onOutcome = func(o outcome) { results = append(results, o) }
+	proposed := 0
+	for steps := 0; len(results) < len(batch) && p.lease.ctx.Err() == nil; steps++ {
 		switch {
 		case steps > 1000 && !s.calm: // as the watchdog does
 			p.lease.cancel()
-		case !proposed && n.working():
-			proposed = true
-			n.onOutcome = func(o outcome) { result = &o }
+		case len(w.commits) > 0:
+			batch = append(batch, <-w.commits)
+		case proposed < len(batch) && n.working():
+			op, err := replica.DecodeOp(batch[proposed].entry)
+			s.must(err)
+			if op.Kind == replica.Cut {
+				s.events["cut"]++
+			}
+			proposed++
 			s.propose(n, p.lease, s.history.encode(op, p.lease.term))
 		case s.calm:
 			s.round(func(*simNode) {})
@@ -95,11 +98,15 @@ func (w *brokerRun) commit(p proposal) outcome {
 		}
 	}
 	n.onOutcome = nil
-	if result == nil || errors.Is(result.err, ErrNotLeader) {
-		s.events["failed commit"]++
-		return outcome{err: ErrNotLeader}
+	for i, o := range results {
+		batch[i].done <- o
 	}
-	return *result
+	if p.lease.ctx.Err() != nil {
+		s.events["failed commit"]++
+		if proposed > 1 {
+			s.events["failed pipeline"]++
+		}
+	}
 }
 
 // promote starts a broker if a node has a lease, as the server does.
@@ -114,16 +121,9 @@ func (w *brokerRun) promote() error {
 	l := n.core.lease
 	w.leader, w.lease = n, l
 	w.atomic = int(w.format.Load()) == dataformat.OfCluster(maxVersion)
-	files := replica.NewFS(n.core.disk.store, "/data", func(entry []byte) (uint64, error) {
-		p := proposal{l, bytes.Clone(entry), make(chan outcome, 1)}
-		select {
-		case w.commits <- p:
-		case <-l.ctx.Done():
-			return 0, ErrNotLeader
-		}
-		o := <-p.done
-		return o.index, o.err
-	})
+	commits := make(chan proposal, 64)
+	w.commits = commits
+	files := replica.NewFS(n.core.disk.store, "/data", func(entry []byte) replica.Wait { return l.submit(commits, entry).wait })
 	files.OpSize = w.ledger.opSize
 	files.Format = func() int { return int(w.format.Load()) }
 	files.Admit = func(used, size int64) error {

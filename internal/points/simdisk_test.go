@@ -57,7 +57,10 @@ func newSimLog(t *testing.T, entries [][]byte) *simLog {
 	l := &simLog{disk: vfs.NewMem(), saving: func() {}}
 	must.Succeed(t, l.disk.MakeDir("/files"))
 	l.store = replica.NewStore(l.disk, "/files", nil)
-	l.fs = replica.NewFS(l.store, testDir, l.commit)
+	l.fs = replica.NewFS(l.store, testDir, func(entry []byte) replica.Wait {
+		index, err := l.commit(entry)
+		return func() (uint64, error) { return index, err }
+	})
 	l.fs.OpSize = 8 << 10 // a point or a failover can then end within a record
 	for _, entry := range entries {
 		l.commit(entry)

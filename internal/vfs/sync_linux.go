@@ -24,9 +24,9 @@ func syncData(f *os.File) error {
 
 // StartWriteback asks the system to begin writing the whole pages between two offsets, so that the
 // next Sync has less to wait for. It makes nothing durable, and leaves write errors for Sync to
-// report. It does nothing unless f is a file of the operating system.
+// report. It does nothing unless f is a file of the operating system, or wraps one.
 func StartWriteback(f File, from, to int64) {
-	file, ok := f.(osFile)
+	file, ok := unwrap(f)
 	// A later write to the last page could have to wait for its writeback.
 	to &^= int64(os.Getpagesize() - 1)
 	if ok && to > from {
@@ -36,12 +36,9 @@ func StartWriteback(f File, from, to int64) {
 
 // AwaitWriteback writes the pages between two offsets to the device and waits for them. It makes
 // nothing durable. The caller must treat an error as a failed Sync, which will not report it again.
-// It does nothing unless f is a file of the operating system, or its Unwrap method returns one.
+// It does nothing unless f is a file of the operating system, or wraps one.
 func AwaitWriteback(f File, from, to int64) error {
-	if wrapper, ok := f.(interface{ Unwrap() File }); ok {
-		f = wrapper.Unwrap()
-	}
-	file, ok := f.(osFile)
+	file, ok := unwrap(f)
 	if !ok || to <= from {
 		return nil
 	}
@@ -51,6 +48,14 @@ func AwaitWriteback(f File, from, to int64) error {
 	default:
 		return os.NewSyscallError("sync_file_range", err)
 	}
+}
+
+func unwrap(f File) (osFile, bool) {
+	if wrapper, ok := f.(interface{ Unwrap() File }); ok {
+		f = wrapper.Unwrap()
+	}
+	file, ok := f.(osFile)
+	return file, ok
 }
 
 // madvPopulateRead is MADV_POPULATE_READ (Linux 5.14): older kernels refuse it.

@@ -108,25 +108,6 @@ func (s *Store) Sync(files []File) error {
 	return err
 }
 
-// minWriteback takes a cloud volume 4 ms.
-const minWriteback = 512 << 10
-
-// syncGradually writes a file in steps before its fsync, so that a commit of the Raft log waits for
-// one step instead of the whole file. A step is at least twice what the store received during the
-// previous one. Otherwise checkpoints would fall behind, and the log would grow.
-func (s *Store) syncGradually(h vfs.File, f File) error {
-	step := int64(minWriteback)
-	for from := max(0, s.copyOf(f.ID).synced); from+step < s.copyOf(f.ID).written; {
-		before := s.Used()
-		if err := vfs.AwaitWriteback(h, from, from+step); err != nil {
-			return err
-		}
-		from += step
-		step = max(minWriteback, 2*(s.Used()-before))
-	}
-	return h.Sync()
-}
-
 // dropUnsynced removes the fetched bytes of a file whose fsync has failed. A transfer that resumes
 // after a restart would find them in the kernel's cache. The log rewrites the applied bytes.
 func (s *Store) dropUnsynced(f File) {

@@ -14,9 +14,12 @@ import (
 	"github.com/firemq/firemq/internal/vfs"
 )
 
-// Commit replicates an encoded Op, waits until it is applied locally, and returns its log index. The
-// caller may reuse entry after a success.
-type Commit func(entry []byte) (index uint64, err error)
+// Propose begins to replicate an encoded Op. The entries of one goroutine enter the log in the order
+// of its calls. The caller may reuse entry after Wait has succeeded.
+type Propose func(entry []byte) Wait
+
+// Wait returns the log index of a proposed entry when it is applied locally. It is called once.
+type Wait func() (index uint64, err error)
 
 // FS presents a Store to the leader's broker as a vfs.Replicated. Reads are local. Each change is
 // committed before it becomes visible.
@@ -28,23 +31,26 @@ type FS struct {
 	Admit func(used, size int64) error
 	// AdmitFile is Admit for a new file. count is the number of the store's files, including that one.
 	AdmitFile func(count int64) error
-	// OpSize is the size at which a write is split. NewFS sets it to MaxOpSize.
+	// OpSize is the size at which a write is split, up to MaxOpSize. NewFS sets a default.
 	OpSize int
 
 	store     *Store
 	root      string
-	commit    Commit
+	propose   Propose
 	repairs   uint64 // of the store, when the FS was created
 	recovered atomic.Bool
-	admitted  atomic.Int64 // bytes that are written but not yet applied
+	admitted  atomic.Int64 // bytes that are written but not known to be applied
+	inFlight  atomic.Int64 // entries of all handles
 }
 
 var _ vfs.Replicated = (*FS)(nil)
 
 // NewFS returns a file system in which the store's files appear below root.
-func NewFS(store *Store, root string, commit Commit) *FS {
-	return &FS{OpSize: MaxOpSize, store: store, root: root, commit: commit, repairs: store.repairs.Load()}
+func NewFS(store *Store, root string, propose Propose) *FS {
+	return &FS{OpSize: defaultOpSize, store: store, root: root, propose: propose, repairs: store.repairs.Load()}
 }
+
+func (r *FS) commit(entry []byte) (index uint64, err error) { return r.propose(entry)() }
 
 // Store returns this node's copy of the files.
 func (r *FS) Store() *Store { return r.store }
@@ -100,7 +106,7 @@ func (r *FS) Create(name string) (vfs.File, error) {
 			return nil, err
 		}
 	}
-	return &handle{fs: r, pending: Op{Kind: Create, Name: r.relative(name)}.Encode(nil)}, nil
+	return &handle{fs: r, pending: newFlight(Op{Kind: Create, Name: r.relative(name)})}, nil
 }
 
 // OpenWrite implements vfs.FS. The result is write-only.

@@ -16,12 +16,12 @@ type handle struct {
 	file   File     // as of opening; ID is 0 until a created file is committed
 	stored vfs.File // nil if write-only
 
-	end     int64  // length of the content, including pending
-	skipped int64  // stored bytes in gaps
-	queued  int64  // bytes of content in pending
-	pending []byte // the operation being collected
-	refused bool   // the last write, for lack of space
-	err     error  // of a failed commit; permanent
+	end      int64     // length of the content, including pending and inFlight
+	skipped  int64     // stored bytes in gaps
+	pending  *flight   // the entry being collected, or nil
+	inFlight []*flight // proposed, oldest first
+	refused  bool      // the last write, for lack of space
+	err      error     // of a failed commit; permanent
 }
 
 var errWriteOnly = errors.New("replicated file is open for writing only")
@@ -72,7 +72,8 @@ func (h *handle) Map(n int64) ([]byte, error) {
 	return h.stored.Map(n)
 }
 
-// WriteAt writes nothing if the cluster lacks the space for p, and may then be repeated.
+// WriteAt writes nothing if the cluster lacks the space for p, and may then be repeated. Only
+// Sync and Close wait for the commit of all bytes.
 func (h *handle) WriteAt(p []byte, off int64) (written int, err error) {
 	if h.err != nil {
 		return 0, h.err
@@ -81,38 +82,38 @@ func (h *handle) WriteAt(p []byte, off int64) (written int, err error) {
 		return 0, fmt.Errorf("write %s at %d: replicated files are append-only", h.file.Name, off)
 	}
 	err = h.fs.admit(int64(len(p)))
+	if err != nil && len(h.inFlight) > 0 {
+		h.awaitAll() // an applied entry counts twice until it is awaited
+		return h.WriteAt(p, off)
+	}
 	h.refused = err != nil
 	if h.refused {
 		return 0, err
 	}
 	for written < len(p) && h.err == nil {
-		if len(h.pending) == 0 {
-			h.pending = Op{Kind: Append, ID: h.file.ID, Offset: h.end + h.skipped}.Encode(h.pending)
+		if h.pending == nil {
+			h.pending = newFlight(Op{Kind: Append, ID: h.file.ID, Offset: h.end + h.skipped})
 		}
-		n := min(len(p)-written, h.fs.OpSize-len(h.pending))
-		h.pending = append(h.pending, p[written:written+n]...)
+		f := h.pending
+		n := min(len(p)-written, h.fs.OpSize-len(f.entry))
+		f.entry = append(f.entry, p[written:written+n]...)
+		f.content += int64(n)
 		written += n
 		h.end += int64(n)
-		h.queued += int64(n)
-		if len(h.pending) == h.fs.OpSize {
-			h.Sync()
+		if len(f.entry) == h.fs.OpSize {
+			h.proposePending()
 		}
 	}
+	h.fs.admitted.Add(int64(written - len(p)))
 	return written, h.err
 }
 
 // Sync returns when a majority has fsynced everything written so far.
 func (h *handle) Sync() error {
-	if h.err != nil || len(h.pending) == 0 {
-		return h.err
+	if h.pending != nil {
+		h.proposePending()
 	}
-	var index uint64
-	index, h.err = h.fs.commit(h.pending)
-	if h.file.ID == 0 {
-		h.file.ID = index
-	}
-	h.fs.admitted.Add(-h.queued)
-	h.pending, h.queued = h.pending[:0], 0
+	h.awaitAll()
 	return h.err
 }
 

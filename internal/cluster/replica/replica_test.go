@@ -34,15 +34,21 @@ func newPair(t *testing.T) *pair {
 }
 
 func (p *pair) fs(node int) *FS {
-	return NewFS(p.stores[node], "data", func(entry []byte) (uint64, error) {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		if p.commits--; p.commits < 0 {
-			return 0, errors.New("leadership lost")
-		}
-		p.index++
-		return p.index, errors.Join(p.stores[0].Apply(p.index, entry), p.stores[1].Apply(p.index, entry))
+	return NewFS(p.stores[node], "data", func(entry []byte) Wait {
+		index, err := p.commit(entry)
+		return func() (uint64, error) { return index, err }
 	})
+}
+
+func (p *pair) commit(entry []byte) (uint64, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.commits--
+	if p.commits < 0 {
+		return 0, errors.New("leadership lost")
+	}
+	p.index++
+	return p.index, errors.Join(p.stores[0].Apply(p.index, entry), p.stores[1].Apply(p.index, entry))
 }
 
 type replayed struct {

@@ -35,6 +35,7 @@ type Store struct {
 
 	syncError atomic.Pointer[error] // the first; see ErrSync
 	applied   atomic.Uint64         // the index of the last entry
+	writeback writeback
 
 	writing sync.Mutex          // guards handles and the creation of files; taken before mu
 	handles map[uint64]vfs.File // files appended to since the last Sync
@@ -68,6 +69,7 @@ func (s *Store) Reset(files []File) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.byName, s.byID = map[string]*File{}, map[uint64]*File{}
+	s.writeback = writeback{lastWrite: map[uint64]int64{}}
 	for _, f := range files {
 		s.put(&f)
 	}
@@ -123,6 +125,9 @@ func (s *Store) replace(old string, f *File) {
 		if gone := s.byName[name]; gone != nil {
 			delete(s.byName, name)
 			delete(s.byID, gone.ID)
+			if f == nil || f.ID != gone.ID {
+				s.writeback.removed(*gone)
+			}
 		}
 	}
 	if drop(old); f != nil {
@@ -223,6 +228,8 @@ func (s *Store) write(f File, p []byte) (err error) {
 	if _, err := h.WriteAt(p, f.Size); err != nil {
 		return err
 	}
+	from, to := s.writeback.wrote(f, int64(len(p)))
+	vfs.StartWriteback(h, from, to)
 	end := f.Size + int64(len(p))
 	s.note(f.ID, end, end, -1)
 	return nil

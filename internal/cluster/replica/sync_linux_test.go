@@ -39,7 +39,7 @@ func unsyncedStore(t *testing.T, fsys vfs.FS) (*Store, []File) {
 }
 
 func TestWritebackKeepsUpWithNewData(t *testing.T) {
-	for arriving, want := range map[int]int{0: 9, 2 * minWriteback: 3} {
+	for arriving, want := range map[int]int{0: 9, 2 * minWriteback: 5} {
 		fsys := &watchedFS{}
 		store, files := unsyncedStore(t, fsys)
 		steps := 0
