@@ -5,7 +5,6 @@ import (
 
 	"github.com/firemq/firemq/broker/internal/commit"
 	"github.com/firemq/firemq/broker/internal/store"
-	"github.com/firemq/firemq/internal/procs"
 )
 
 // Confirms turns publisher confirms on. Errors: PreconditionFailed on a transactional channel.
@@ -115,13 +114,6 @@ func (ch *Channel) settleConfirms(t *turn) {
 	}
 }
 
-// warmAhead is how many queues before its turn a queue's memory is asked for.
-const warmAhead = 4
-
-// burstPeers is the number of connections from which a pass is a burst; see procs.BeginBurst. A
-// shorter pass ends before the first response arrives.
-const burstPeers = 8
-
 // Fence takes a place in the sequence of confirms without publishing. Sink.Confirm covers seq when
 // all earlier publishes, and the connection's changes of topology, are on disk.
 func (ch *Channel) Fence(seq uint64) {
@@ -161,52 +153,4 @@ func (ch *Channel) sendReplies(committed store.Position) (waiting, answered bool
 	ch.stats.Confirm += confirmed
 	ch.noteChange()
 	return !ch.pending.Empty(), frames > 0 && ch.answered(frames)
-}
-
-// afterCommit dispatches the queues and sends the replies that waited. Calls do not overlap.
-func (b *Broker) afterCommit(queues []*Queue, channels []*Channel, committed store.Position) {
-	t := &b.commitTurn
-	t.now, t.mono = b.clocks()
-	for i, q := range queues {
-		if ahead := i + warmAhead; ahead < len(queues) {
-			queues[ahead].warm()
-		}
-		if ahead := i + warmAhead/2; ahead < len(queues) {
-			queues[ahead].warmConsumer()
-		}
-		q.mu.Lock()
-		q.waiting = false
-		if q.deleted {
-			q.adopt(t)
-		} else {
-			q.dispatch(t)
-		}
-		if len(q.orphans) > 0 {
-			q.await(committed) // the publisher may have seen q.waiting and not registered q again
-		}
-		q.mu.Unlock()
-	}
-	for _, ch := range channels {
-		ch.peer.Lock()
-		again, answered := false, false
-		if !ch.gone {
-			again, answered = ch.sendReplies(committed)
-		}
-		ch.awaiting = again
-		if ch.peer.Unlock() {
-			t.touch(ch.peer)
-		}
-		if answered {
-			ch.peer.Answered()
-		}
-		if again {
-			b.done.KeepChannel(ch)
-		}
-	}
-	b.openGate()
-	if len(t.dirty) >= burstPeers {
-		procs.BeginBurst()
-		defer procs.EndBurst()
-	}
-	t.end()
 }

@@ -59,7 +59,7 @@ func refresh() {
 	runtime.SetDefaultGOMAXPROCS()
 	n := runtime.GOMAXPROCS(0)
 	cores.Store(int64(n))
-	runtime.GOMAXPROCS(n + spare)
+	runtime.GOMAXPROCS(n + Workers() + spare)
 }
 
 // Reserved reports whether there are spare Ps.
@@ -72,6 +72,10 @@ func Cores() int {
 	}
 	return runtime.GOMAXPROCS(0)
 }
+
+// Workers returns the number of goroutines that may help the journal's writer after a commit. Each has
+// a spare P. One core is the writer's own, and another is left to an event loop.
+func Workers() int { return max(Cores()-2, 0) }
 
 var epoch = time.Now()
 

@@ -31,7 +31,7 @@ func TestReservationFollowsTheCPULimit(t *testing.T) {
 		t.Helper()
 		poll := time.NewTicker(time.Millisecond)
 		defer poll.Stop()
-		for until := time.Now().Add(20 * time.Second); Cores() != cores || runtime.GOMAXPROCS(0) != cores+spare; <-poll.C {
+		for until := time.Now().Add(20 * time.Second); Cores() != cores || runtime.GOMAXPROCS(0) != cores+Workers()+spare; <-poll.C {
 			if time.Now().After(until) {
 				t.Fatalf("%d cores and %d Ps, want %d cores", Cores(), runtime.GOMAXPROCS(0), cores)
 			}

@@ -90,7 +90,7 @@ var arrows = map[string][]string{
 	},
 	"broker/internal/base":   {"frames/table"},
 	"broker/internal/access": {"broker/auth", "broker/internal/base"},
-	"broker/internal/commit": {"broker/internal/base"},
+	"broker/internal/commit": {"broker/internal/base", "internal/procs"},
 	"broker/internal/browse": {
 		"broker/internal/base", "broker/internal/stream", "broker/internal/streams", "broker/internal/transcode",
 		"broker/message", "broker/queue", "frames/table",

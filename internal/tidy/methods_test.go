@@ -11,7 +11,7 @@ type methodCount struct{ all, exported int }
 // brokerMethods has the number of methods that package broker declares on its central types. These
 // types point at each other, so each method can reach all state and needs a whole broker to test.
 var brokerMethods = map[string]methodCount{
-	"Broker":  {all: 204, exported: 123},
+	"Broker":  {all: 203, exported: 123},
 	"Conn":    {all: 167, exported: 100},
 	"Channel": {all: 138, exported: 55},
 	"Queue":   {all: 140, exported: 34},

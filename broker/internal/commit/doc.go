@@ -1,7 +1,8 @@
 // Package commit defers responses and deliveries until the journal has committed their records.
 //
 // Replies is one channel's FIFO of pending confirms and deferred responses. The Notifier lists the
-// queues and channels that wait, and hands them to the broker in one pass after each commit.
+// queues and channels that wait, and hands them to the broker in one pass after each commit. Workers
+// divides a large pass among cores.
 //
 // Invariants:
 //   - A record is durable when the committed position exceeds its own. Position 0 needs no commit.
