@@ -55,6 +55,7 @@ func run(ctx context.Context, args []string) error {
 	f.StringVar(&cpu, "cpu", "", "write a CPU profile of all loads, over both protocols, to this file")
 	f.StringVar(&mutex, "mutex", "", "write a mutex profile of transient-4x4 and persistent-4x4 to this file, and print what is waited for")
 	f.StringVar(&sheet, "csv", "", "write what takes the CPU time of each load, and which locks are waited for, to this file")
+	serial := f.Bool("serial", false, "print the CPU share of each serial stage; set GOMAXPROCS to the cores of a large machine")
 	count := f.Uint64("count", 0, "print the allocations per message of so many messages, and the pauses")
 	f.Float64Var(&s.most, "most", math.Inf(1), "fail if a message takes more allocations")
 	if err := f.Parse(args); err != nil {
@@ -100,6 +101,11 @@ func run(ctx context.Context, args []string) error {
 	}
 	if sheet != "" {
 		if err := s.sheet(sheet, strings.Fields(presets)); err != nil {
+			return err
+		}
+	}
+	if *serial {
+		if err := s.serialShares(os.Stdout); err != nil {
 			return err
 		}
 	}

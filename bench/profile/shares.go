@@ -1,15 +1,11 @@
 package main
 
 import (
-	"bufio"
-	"bytes"
 	"cmp"
 	"encoding/csv"
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,11 +21,6 @@ type share struct {
 // sheet writes for each load what took its CPU time, and which locks were waited for: lines of preset, "cpu" or
 // "lock", name and share of the CPU time.
 func (s subject) sheet(path string, presets []string) error {
-	dir, err := os.MkdirTemp("", "firemq-shares-")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(dir)
 	f, err := os.Create(path)
 	if err != nil {
 		return err
@@ -40,18 +31,13 @@ func (s subject) sheet(path string, presets []string) error {
 	say := func(preset, kind, name string, of float64) {
 		w.Write([]string{preset, kind, name, strconv.FormatFloat(of, 'f', 5, 64)})
 	}
-	profile := filepath.Join(dir, "cpu.pprof")
 	for _, preset := range presets {
-		err := cpuProfile(profile, func() error {
+		out, err := s.traces(func() error {
 			_, err := s.load("amqp", "--preset", preset, "--duration", fmt.Sprint(s.seconds), "--warmup", "0")
 			return err
 		})
 		if err != nil {
 			return err
-		}
-		out, err := exec.CommandContext(s.ctx, "go", "tool", "pprof", "-traces", profile).Output()
-		if err != nil {
-			return fmt.Errorf("go tool pprof: %w", err)
 		}
 		for _, p := range shares(out, enough) {
 			say(preset, "cpu", p.name, p.of)
@@ -76,29 +62,10 @@ const enough = 500 * time.Millisecond
 func shares(traces []byte, enough time.Duration) []share {
 	sums := make(map[string]time.Duration)
 	total := time.Duration(0)
-	var stack []string
-	var took time.Duration
-	flush := func() {
-		if len(stack) > 0 {
-			sums[partOf(stack)] += took
-			total += took
-		}
-		stack = nil
+	for stack, took := range samples(traces) {
+		sums[partOf(stack)] += took
+		total += took
 	}
-	for lines := bufio.NewScanner(bytes.NewReader(traces)); lines.Scan(); {
-		line := lines.Text()
-		if strings.HasPrefix(line, "----") {
-			flush()
-			continue
-		}
-		words := strings.Fields(line)
-		if d, err := time.ParseDuration(cmp.Or(slices.Concat(words, []string{""})[0], "x")); err == nil && len(words) > 1 {
-			took, stack = d, []string{words[1]}
-		} else if len(words) > 0 && stack != nil {
-			stack = append(stack, words[0])
-		}
-	}
-	flush()
 	if total < enough {
 		return nil
 	}
