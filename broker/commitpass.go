@@ -5,32 +5,24 @@ import (
 
 	"github.com/firemq/firemq/broker/internal/commit"
 	"github.com/firemq/firemq/broker/internal/store"
-	"github.com/firemq/firemq/internal/procs"
 )
 
-const (
-	// warmAhead is the distance at which the memory of a waiting queue is prefetched.
-	warmAhead = 4
-	// burstPeers is the number of connections from which a pass is a burst; see procs.BeginBurst. A
-	// shorter pass ends before the first response arrives.
-	burstPeers = 8
-)
+// warmAhead is the distance at which the memory of a waiting queue is prefetched.
+const warmAhead = 4
 
 // commitPass serves the queues and channels that waited for a commit. Its first stage encodes their
-// deliveries and replies into outboxes, and its second writes those to the sockets. Each stage uses
-// as many cores as its size justifies.
+// deliveries and replies into outboxes, and its second writes those to the sockets.
 //
 // With two stages, a connection gets one write per pass whichever shares have output for it, and the
 // writes to the consumers of a single queue are divided too. Shares need no lock of their own,
 // because event loops also dispatch and confirm during a pass.
 type commitPass struct {
-	b             *Broker
-	workers       commit.Workers
-	encode, write commit.Stage
-	partitioner   commit.Partitioner
-	shares        []*passShare
+	b           *Broker
+	workers     *commit.Workers[Peer]
+	partitioner commit.Partitioner
+	shares      []*passShare
 
-	// Valid during a pass, and read-only during a stage.
+	// Valid during a pass, and read-only while its shares run.
 	queues    []*Queue
 	channels  []*Channel
 	committed store.Position
@@ -46,9 +38,7 @@ type passShare struct {
 
 func newCommitPass(b *Broker) *commitPass {
 	p := &commitPass{b: b}
-	p.workers.Forced = forcedShares
-	p.encode.Serve = p.encodeShare
-	p.write.Serve = p.writeShare
+	p.workers = commit.NewWorkers[Peer](p.encodeShare)
 	return p
 }
 
@@ -56,8 +46,8 @@ func newCommitPass(b *Broker) *commitPass {
 func (p *commitPass) run(queues []*Queue, channels []*Channel, committed store.Position) {
 	p.queues, p.channels, p.committed = queues, channels, committed
 	items := len(queues) + len(channels)
-	shares := p.partition(p.workers.Shares(&p.encode, items))
-	p.workers.Run(&p.encode, shares, items)
+	shares := p.partition(p.workers.Shares(items))
+	p.workers.Encode(shares, items)
 	for _, s := range p.shares[:shares] {
 		p.dirty = append(p.dirty, s.turn.dirty...)
 		s.turn.dirty = cleared(s.turn.dirty)
@@ -65,7 +55,7 @@ func (p *commitPass) run(queues []*Queue, channels []*Channel, committed store.P
 		s.channels = cleared(s.channels)
 	}
 	p.b.openGate()
-	p.workers.Run(&p.write, p.workers.Shares(&p.write, len(p.dirty)), len(p.dirty))
+	p.workers.Flush(p.dirty)
 	p.dirty = cleared(p.dirty)
 }
 
@@ -143,17 +133,6 @@ func (p *commitPass) reply(t *turn, channels []*Channel) {
 		if again {
 			p.b.done.KeepChannel(ch)
 		}
-	}
-}
-
-// writeShare takes every nth connection, because the large writes to consumers are neighbours.
-func (p *commitPass) writeShare(share, shares int) {
-	if share == 0 && len(p.dirty) >= burstPeers*shares {
-		procs.BeginBurst()
-		defer procs.EndBurst()
-	}
-	for i := share; i < len(p.dirty); i += shares {
-		p.dirty[i].Flush()
 	}
 }
 

@@ -22,6 +22,7 @@ import (
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/leak"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/procs"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/sessiontest"
@@ -30,7 +31,10 @@ import (
 
 // The contract: what every protocol must do in the same way, because the driver and the broker own it.
 
-func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
+func TestMain(m *testing.M) {
+	procs.ForcedWorkers = 4
+	os.Exit(leak.Main(m.Run))
+}
 
 // The test's issuer takes verifyTime for each token.
 const (

@@ -121,3 +121,23 @@ Type: cpu
 		t.Errorf("of too few samples: %v", got)
 	}
 }
+
+func TestStageShares(t *testing.T) {
+	traces := "Type: cpu\n"
+	for _, stack := range []string{
+		"10ms journal.(*Journal).step",
+		"10ms journal.(*Journal).UnlockAndFill\nstore.(*Store).Append",
+		"10ms store.(*Store).Append\ngnet/v2.(*eventloop).run",
+		"10ms commit.(*Workers[go.shape.*uint8]).encodeShare\ncommit.(*Notifier[go.shape.*uint8,go.shape.*uint8]).pass",
+		"30ms commit.(*Workers[go.shape.*uint8]).encodeShare",
+		"25ms gnet/v2.(*eventloop).run",
+		"5ms github.com/firemq/firemq/journal.(*Journal).keep",
+		"50ms runtime.schedule",
+	} {
+		traces += "-----------+---\n" + stack + "\n"
+	}
+	got, total := stageShares([]byte(traces))
+	if want := []float64{0.1, 0.1, 0.1, 0.1, 0.3, 0.25, 0.05}; !slices.Equal(got, want) || total != 100*time.Millisecond {
+		t.Errorf("shares %v of %v", got, total)
+	}
+}

@@ -24,12 +24,13 @@ var stages = []struct {
 	serial bool
 	frame  string
 }{
-	{"journal: checksum, write and fsync", true, "journal.(*Journal).step"},
+	{"journal: write and fsync", true, "journal.(*Journal).step"},
+	{"journal: copy and checksum outside its lock", false, "journal.(*Journal).UnlockAndFill"},
 	// An upper bound, because the function also does some work outside the lock.
 	{"journal: append under its lock", true, "store.(*Store).Append"},
 	// No other share has more connections than the first.
 	{"pass: partitioning and the first share", true, "]).pass"},
-	{"pass: other shares", false, "commit.(*Workers).work"},
+	{"pass: workers", false, "commit.(*Workers["},
 	{"event loops", false, "gnet/v2.(*eventloop).run"},
 	{"background goroutines together", true, "github.com/firemq/"},
 }

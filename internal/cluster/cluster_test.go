@@ -20,11 +20,15 @@ import (
 	"github.com/firemq/firemq/internal/cluster/replica"
 	"github.com/firemq/firemq/internal/cluster/wal"
 	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/procs"
 	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
-func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
+func TestMain(m *testing.M) {
+	procs.ForcedWorkers = 4
+	os.Exit(leak.Main(m.Run))
+}
 
 func noError(t *testing.T, err error) {
 	if t.Helper(); err != nil {

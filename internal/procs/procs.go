@@ -12,6 +12,7 @@ import (
 	"runtime"
 	"sync/atomic"
 	"time"
+	_ "unsafe" // for go:linkname
 )
 
 // spare Ps are for the journal's two goroutines, and one that stays idle.
@@ -75,7 +76,11 @@ func Cores() int {
 
 // Workers returns the number of goroutines that may help the journal's writer after a commit. Each has
 // a spare P. One core is the writer's own, and another is left to an event loop.
-func Workers() int { return max(Cores()-2, 0) }
+func Workers() int { return max(Cores()-2, ForcedWorkers) }
+
+// ForcedWorkers, if not 0, is the least number of Workers, and they then get even the smallest piece of
+// work. Only tests set it, while no broker runs.
+var ForcedWorkers int
 
 var epoch = time.Now()
 
@@ -93,6 +98,12 @@ type Yielder struct{ last time.Duration }
 func (y *Yielder) Yield(now time.Duration) {
 	if now-y.last >= yieldInterval && Reserved() {
 		y.last = now
-		runtime.Gosched()
+		goyield()
 	}
 }
+
+// goyield is runtime.Gosched, except that it wakes no thread for an idle P. The runtime keeps it stable
+// for outside callers (go.dev/issue/67401).
+//
+//go:linkname goyield runtime.goyield
+func goyield()

@@ -257,11 +257,12 @@ var testArrows = map[string][]string{
 	"sdk/go":                            {""}, // a whole broker
 	"server":                            {"internal/rawamqp", "internal/transport", "pool", "sdk/go"},
 	"internal/cluster/replica":          {"journal"},
-	"internal/cluster":                  {"broker", "broker/message", "frames/amqp", "frames/table", "broker/datadir", "journal"}, // the simulation runs brokers
+	"internal/cluster":                  {"broker", "broker/message", "frames/amqp", "frames/table", "broker/datadir", "journal", "internal/procs"}, // the simulation runs brokers
 	"test/cluster":                      {"mgmt/api", "internal/frames/mqtt", "internal/frames/stream", "sdk/go", "test/internal/rawstream", "internal/cluster/status"},
 	"internal/frames/amqp10":            {"frames/amqp", "frames/fmq1"},
 	"session/amqp10":                    {"session/internal/sessiontest", "internal/vfs"},
 	"session": { // the contract test drives all protocols
+		"internal/procs",
 		"broker", "broker/auth", "broker/message", "frames/amqp", "frames/fmq1", "frames/table", "internal/frames/amqp10",
 		"internal/frames/mqtt", "internal/frames/stream", "internal/vfs", "session/amqp", "session/fmq1",
 		"session/internal/sessiontest", "session/mqtt", "session/stomp", "session/stream",

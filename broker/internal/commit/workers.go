@@ -8,120 +8,178 @@ import (
 	"github.com/firemq/firemq/internal/procs"
 )
 
-const (
-	// minShare is the least work for which a worker is woken. A wake-up takes some 10 µs of CPU time,
-	// and several times as long until the worker runs.
-	minShare = 100 * time.Microsecond
-	// minItems keeps the work for one publisher and its consumer on one core, however long it takes.
-	minItems = 3
-)
+// burstOutboxes is the number of writes from which they are a burst; see procs.BeginBurst. Fewer end
+// before the first response arrives.
+const burstOutboxes = 8
 
-// Workers divides the stages of a pass into shares that run concurrently. The caller runs share 0.
-// Calls must not overlap. The zero value is ready to use, and starts goroutines when it needs them.
-type Workers struct {
-	// Forced, if not 0, is the number of shares whatever the cores and the amount of work. For tests.
-	Forced int
+// Outbox is a connection with output to write.
+type Outbox interface{ Flush() }
 
-	wake    []*procs.Event // by share; the first one tells the caller that the others have ended
-	running sync.WaitGroup
+// Workers spreads the two stages of a pass over as many cores as their size justifies. Encode waits
+// for its shares, so that passes stay in order. Flush does not, because an outbox keeps its own order.
+// The next commit therefore overlaps the writes, and a slow write does not delay it.
+//
+// Calls must not overlap. Goroutines start when they are first needed.
+type Workers[O Outbox] struct {
+	encode func(share, shares int) // immutable
 
-	// Run writes these before it wakes a worker.
-	stage  *Stage // nil tells the workers to exit
-	shares int
-	left   atomic.Int64 // shares that have not ended
-	busy   atomic.Int64 // the total time of those that have
+	encodeCost, flushCost cost
+
+	workers  []*worker[O] // worker i encodes share i+1
+	next     int          // the worker that got the last outboxes
+	running  sync.WaitGroup
+	stopping atomic.Bool
+
+	// The state of the current Encode.
+	shares  int
+	left    atomic.Int64 // shares that have not ended
+	busy    atomic.Int64 // the total time of those that have
+	encoded *procs.Event // a worker has ended the last share
 }
 
-// Stage is one kind of work, with its recent cost.
-type Stage struct {
-	// Serve does one of a number of shares.
-	Serve func(share, shares int)
+type worker[O Outbox] struct {
+	share    int // immutable, as is wake
+	wake     *procs.Event
+	assigned atomic.Bool // its share of the current Encode has not begun
 
-	perItem time.Duration
+	mu sync.Mutex // a leaf
+	// outboxes is guarded by mu. It stays short, because a pass lists only outboxes that were empty.
+	outboxes []O
 }
 
-// observe updates the moving average. A preemption must not look like expensive work, so one sample
-// can only double it.
-func (s *Stage) observe(items int, busy time.Duration) {
-	sample := min(busy/time.Duration(items), 5*s.perItem+time.Microsecond)
-	s.perItem += (sample - s.perItem) / 4
+// NewWorkers returns workers that call encode for each share of a pass.
+func NewWorkers[O Outbox](encode func(share, shares int)) *Workers[O] {
+	return &Workers[O]{encode: encode, encoded: procs.NewEvent()}
 }
 
-// Shares returns the number of shares that so many items of a stage are worth, which is at least 1.
-func (w *Workers) Shares(s *Stage, items int) int {
-	if w.Forced > 0 {
-		return w.Forced
-	}
-	worth := int(s.perItem * time.Duration(items) / minShare)
-	if worth < 2 || items < minItems {
+// Shares returns the number of shares in which so many items should be encoded, which is at least 1.
+func (w *Workers[O]) Shares(items int) int {
+	worth := w.encodeCost.shares(items, minEncodeShare)
+	if worth < 2 {
 		return 1
 	}
-	return min(worth, items, 1+procs.Workers())
+	return min(worth, 1+procs.Workers())
 }
 
-// Run serves all shares of a stage, and returns when they have ended.
-func (w *Workers) Run(s *Stage, shares, items int) {
+// Encode runs all shares and waits for them. The caller runs share 0.
+func (w *Workers[O]) Encode(shares, items int) {
 	if shares == 1 && items < minItems {
-		s.Serve(0, 1) // without the cost of reading the clock
+		w.encode(0, 1) // without the cost of reading the clock
 		return
 	}
-	w.start(shares)
-	w.stage, w.shares = s, shares
+	w.start(shares - 1)
+	w.shares = shares
 	w.left.Store(int64(shares))
 	w.busy.Store(0)
-	last := w.serve(0)
+	last := w.encodeShare(0)
 	if !last {
-		w.wake[0].Wait()
+		w.encoded.Wait()
 	}
-	s.observe(max(items, 1), time.Duration(w.busy.Load()))
+	w.encodeCost.observe(items, time.Duration(w.busy.Load()))
 }
 
-// Stop ends the goroutines and waits for them.
-func (w *Workers) Stop() {
-	w.stage = nil
-	for _, wake := range w.wake {
-		wake.Signal()
+// Flush writes the outboxes, or leaves them to workers. The caller may reuse the list.
+func (w *Workers[O]) Flush(outboxes []O) {
+	shares, workers := w.flushCost.shares(len(outboxes), minFlushShare), 0
+	if shares > 0 {
+		workers = procs.Workers()
+	}
+	if workers == 0 {
+		w.flushHere(outboxes)
+		return
+	}
+	w.start(workers)
+	shares = min(shares, workers)
+	for share := range shares {
+		// The workers of the previous pass may still be busy, so they come last.
+		w.next = (w.next + 1) % workers
+		k := w.workers[w.next]
+		k.mu.Lock()
+		// Each takes every nth outbox, because the large ones of consumers are neighbours.
+		for i := share; i < len(outboxes); i += shares {
+			k.outboxes = append(k.outboxes, outboxes[i])
+		}
+		k.mu.Unlock()
+		k.wake.Signal()
+	}
+}
+
+// Stop waits for the outstanding writes, and ends the goroutines.
+func (w *Workers[O]) Stop() {
+	w.stopping.Store(true)
+	for _, k := range w.workers {
+		k.wake.Signal()
 	}
 	w.running.Wait()
-	w.wake = nil
 }
 
-func (w *Workers) start(shares int) {
-	for share := len(w.wake); share < shares; share++ {
-		wake := procs.NewEvent()
-		w.wake = append(w.wake, wake)
-		if share > 0 {
-			done := w.wake[0]
-			w.running.Go(func() { w.work(share, wake, done) })
-		}
+func (w *Workers[O]) start(workers int) {
+	for len(w.workers) < workers {
+		k := &worker[O]{share: len(w.workers) + 1, wake: procs.NewEvent()}
+		w.workers = append(w.workers, k)
+		w.running.Go(func() { w.work(k) })
 	}
 }
 
-func (w *Workers) work(share int, wake, done *procs.Event) {
+func (w *Workers[O]) flushHere(outboxes []O) {
+	if len(outboxes) >= burstOutboxes {
+		procs.BeginBurst()
+		defer procs.EndBurst()
+	}
+	if len(outboxes) >= minItems {
+		began := procs.Now()
+		defer func() { w.flushCost.observe(len(outboxes), procs.Now()-began) }()
+	}
+	for _, o := range outboxes {
+		o.Flush()
+	}
+}
+
+func (w *Workers[O]) work(k *worker[O]) {
 	var yielder procs.Yielder
-	for {
-		wake.Wait()
-		if w.stage == nil {
-			return
+	var outboxes []O
+	for stopping := false; !stopping; {
+		k.wake.Wait()
+		stopping = w.stopping.Load() // before the swap, so that no outbox is left
+		w.encodeIfAssigned(k)
+		k.mu.Lock()
+		outboxes, k.outboxes = k.outboxes, outboxes[:0]
+		k.mu.Unlock()
+		began := procs.Now()
+		for _, o := range outboxes {
+			o.Flush()
+			w.encodeIfAssigned(k) // the next pass waits for it
 		}
-		last := w.serve(share)
-		if last {
-			done.Signal()
+		now := procs.Now()
+		if len(outboxes) > 0 {
+			w.flushCost.observe(len(outboxes), now-began)
 		}
-		yielder.Yield(procs.Now())
+		clear(outboxes)
+		yielder.Yield(now)
 	}
 }
 
-// serve runs one share, and reports whether it was the last to end. Each share first wakes a few
-// others, because waking them all would be a serial stage of its own.
-func (w *Workers) serve(share int) (last bool) {
+func (w *Workers[O]) encodeIfAssigned(k *worker[O]) {
+	if !k.assigned.Load() {
+		return
+	}
+	k.assigned.Store(false)
+	last := w.encodeShare(k.share)
+	if last {
+		w.encoded.Signal()
+	}
+}
+
+// encodeShare reports whether the share was the last to end. Each share first wakes a few others,
+// because waking them all would be a serial stage of its own.
+func (w *Workers[O]) encodeShare(share int) (last bool) {
 	const fanOut = 4
-	first := share*fanOut + 1
-	for next := first; next < min(first+fanOut, w.shares); next++ {
-		w.wake[next].Signal()
+	for i := share * fanOut; i < min((share+1)*fanOut, w.shares-1); i++ {
+		w.workers[i].assigned.Store(true)
+		w.workers[i].wake.Signal()
 	}
 	began := procs.Now()
-	w.stage.Serve(share, w.shares)
+	w.encode(share, w.shares)
 	w.busy.Add(int64(procs.Now() - began))
 	return w.left.Add(-1) == 0
 }

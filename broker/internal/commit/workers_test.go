@@ -4,6 +4,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -11,23 +12,26 @@ import (
 	"github.com/firemq/firemq/internal/seeded"
 )
 
+type flushFunc func()
+
+func (f flushFunc) Flush() { f() }
+
 func TestSharesRunOnceAndConcurrently(t *testing.T) {
 	test := func(t *testing.T) {
-		var w Workers
-		defer w.Stop()
 		var started sync.WaitGroup
 		var runs []int
-		stage := &Stage{Serve: func(share, _ int) {
+		w := NewWorkers[flushFunc](func(share, _ int) {
 			started.Done()
 			started.Wait() // blocks forever if two shares have the same goroutine
 			runs[share]++
-		}}
+		})
+		defer w.Stop()
 		random := seeded.Rand(t)
 		for range 20 {
 			shares := 1 + random.IntN(24)
 			runs = make([]int, shares)
 			started.Add(shares)
-			w.Run(stage, shares, random.IntN(10))
+			w.Encode(shares, random.IntN(10))
 			if slices.Min(runs) != 1 || slices.Max(runs) != 1 {
 				t.Fatalf("runs by share: %v", runs)
 			}
@@ -46,22 +50,22 @@ func TestSharesFollowCoresAndCost(t *testing.T) {
 		perItem      time.Duration
 		want         int
 	}{
-		{1, 1000, minShare, 1},
-		{2, 1000, minShare, 1},
-		{4, 1000, minShare, 3},
-		{16, 1000, minShare, 15},
-		{16, 55, minShare / 10, 5},
-		{16, 15, minShare / 10, 1},
+		{1, 1000, minEncodeShare, 1},
+		{2, 1000, minEncodeShare, 1},
+		{4, 1000, minEncodeShare, 3},
+		{16, 1000, minEncodeShare, 15},
+		{16, 55, minEncodeShare / 10, 5},
+		{16, 15, minEncodeShare / 10, 1},
 		{16, 4, time.Second, 4},
 		{16, 2, time.Second, 1},
 		{16, 0, time.Second, 1},
 	} {
 		runtime.GOMAXPROCS(c.cores)
-		var stage Stage
+		w := NewWorkers[flushFunc](nil)
 		for range 100 {
-			stage.observe(10, 10*c.perItem)
+			w.encodeCost.observe(10, 10*c.perItem)
 		}
-		if got := new(Workers).Shares(&stage, c.items); got != c.want {
+		if got := w.Shares(c.items); got != c.want {
 			t.Errorf("%+v: %d shares", c, got)
 		}
 	}
@@ -69,18 +73,50 @@ func TestSharesFollowCoresAndCost(t *testing.T) {
 
 func TestPreemptionDoesNotDivideCheapWork(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(16))
-	stage := Stage{perItem: minShare / 100}
-	stage.observe(10, time.Second)
-	if got := new(Workers).Shares(&stage, 10); got != 1 {
+	w := NewWorkers[flushFunc](nil)
+	w.encodeCost.perItem.Store(int64(minEncodeShare / 100))
+	w.encodeCost.observe(10, time.Second)
+	if got := w.Shares(10); got != 1 {
 		t.Errorf("%d shares", got)
 	}
 }
 
-func TestDividedStageDoesNotAllocate(t *testing.T) {
-	var w Workers
+func TestSlowWritesDoNotDelayThePass(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(6))
+	w := NewWorkers[flushFunc](nil)
+	w.flushCost.perItem.Store(int64(minFlushShare))
+	var writes atomic.Int64
+	proceed := make(chan struct{})
+	write := func() {
+		<-proceed
+		writes.Add(1)
+	}
+	for range 10 {
+		outboxes := slices.Repeat([]flushFunc{write}, 7)
+		w.Flush(outboxes)
+		clear(outboxes)
+	}
+	close(proceed)
+	w.Stop()
+	if n := writes.Load(); n != 70 {
+		t.Errorf("%d of 70 outboxes were written before Stop returned", n)
+	}
+}
+
+func TestDividedPassDoesNotAllocate(t *testing.T) {
+	procs.ForcedWorkers = 7 // AllocsPerRun leaves one core
+	defer func() { procs.ForcedWorkers = 0 }()
+	w := NewWorkers[flushFunc](func(int, int) {})
 	defer w.Stop()
-	stage := &Stage{Serve: func(int, int) {}}
-	if n := testing.AllocsPerRun(100, func() { w.Run(stage, 8, 100) }); n != 0 {
+	var writes sync.WaitGroup
+	outboxes := slices.Repeat([]flushFunc{writes.Done}, 14)
+	pass := func() {
+		w.Encode(8, 100)
+		writes.Add(len(outboxes))
+		w.Flush(outboxes)
+		writes.Wait()
+	}
+	if n := testing.AllocsPerRun(100, pass); n != 0 {
 		t.Errorf("%v allocations", n)
 	}
 }
