@@ -3,6 +3,7 @@ package journal
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/firemq/firemq/internal/vfs"
@@ -30,15 +31,19 @@ type chunk struct {
 	body *pool.Buf // see PublishShared; usually nil
 }
 
-// putChecks completes the chunk's records. That is most of the cost of an append, so the writer
-// does it instead of those who wait for the lock. It gives their number.
+// putChecks completes the chunk's records, unless a Fill has, and returns their number. Hashing is
+// most of the cost of an append, so it never happens under the lock.
 func (c *chunk) putChecks() (records int64) {
 	if c.body != nil {
 		c.putSharedChecks()
 		return 1
 	}
 	for at := int64(0); at < int64(len(c.buf)); {
-		at += putChecks(c.buf[at:], c.seg.epoch, c.seg.base+uint64(c.off+at))
+		record := c.buf[at:]
+		if !hasChecks(record) {
+			putChecks(record, c.seg.epoch, c.seg.base+uint64(c.off+at))
+		}
+		at += padded(int64(order.Uint32(record[8:])))
 		records++
 	}
 	return records
@@ -57,17 +62,25 @@ func (j *Journal) Move(targets []Target, weight int64, payload []byte) Position 
 }
 
 func (j *Journal) message(k kind, targets []Target, weight int64, head, body []byte) Position {
+	rec, pos := j.placeMessage(k, targets, weight, head, len(body))
+	if rec != nil {
+		copy(rec[len(rec)-len(body):], body)
+	}
+	return pos
+}
+
+// placeMessage appends a message without its body, which belongs at the end of rec. See place.
+func (j *Journal) placeMessage(k kind, targets []Target, weight int64, head []byte, bodySize int) (rec []byte, pos Position) {
 	at := recordHead + len(targets)*targetBytes
-	rec, pos := j.place(at+len(head)+len(body), len(targets))
+	rec, pos = j.place(at+len(head)+bodySize, len(targets))
 	if rec == nil {
-		return pos
+		return nil, pos
 	}
 	putTargets(rec[recordHead:], targets)
 	copy(rec[at:], head)
-	copy(rec[at+len(head):], body)
 	j.cur.count(len(targets), weight, padded(int64(len(rec))))
 	putHead(rec, j.start, k, len(targets))
-	return pos
+	return rec, pos
 }
 
 // Settle appends that the messages from to to (inclusive sequence numbers) left a queue. A range
@@ -209,7 +222,9 @@ func (j *Journal) step() bool {
 	j.writing, j.batch = j.batch, j.writing[:0]
 	j.tail, j.settle, j.start = nil, nil, 0
 	j.deferral.urgent, j.deferral.holding = false, false
+	j.filling, j.lastFilling = j.lastFilling, j.filling
 	j.mu.Unlock()
+	j.lastFilling.Wait()
 
 	var err error
 	if j.o.BeforeCommit != nil {
@@ -229,12 +244,13 @@ func (j *Journal) step() bool {
 	j.mu.Lock()
 	releaseBodies(j.writing)
 	for i, c := range j.writing {
-		if err == nil && cap(c.buf) == chunkBytes && len(j.spares) < keptChunks {
+		if err == nil && cap(c.buf) == chunkBytes {
 			c.seg, c.buf = nil, c.buf[:0]
 			j.spares = append(j.spares, c)
 		}
 		j.writing[i] = nil
 	}
+	j.trimSpares()
 	if err != nil {
 		j.failed = err
 		releaseBodies(j.batch)
@@ -252,6 +268,18 @@ func (j *Journal) step() bool {
 		j.kickKeeper()
 	}
 	return err == nil
+}
+
+// trimSpares runs after a commit, with mu held. While appends continue, it leaves enough chunks for
+// further batches of that size, because allocating one under the lock delays all appenders.
+func (j *Journal) trimSpares() {
+	limit := keptChunks
+	if len(j.batch) > 0 {
+		limit += 2 * max(len(j.writing), len(j.batch))
+	}
+	if len(j.spares) > limit {
+		j.spares = slices.Delete(j.spares, limit, len(j.spares))
+	}
 }
 
 // commit writes and syncs the chunks, all of one segment. last marks the end of the batch. In a

@@ -38,6 +38,20 @@ func TestDeferredRecords(t *testing.T) {
 		ack()
 		expect("a publish behind an ack", publish(j, "m").pos, true)
 
+		time.Sleep(time.Millisecond)
+		later := ack()
+		time.Sleep(maxDeferral - 1)
+		expect("at the deadline of a committed ack", later, false)
+		time.Sleep(time.Nanosecond)
+		expect("at its own deadline", later, true)
+
+		ack()
+		j.Lock()
+		aged := j.Settle(1, 1, 1)
+		j.UnlockAged(maxDeferral - time.Millisecond)
+		time.Sleep(time.Millisecond)
+		expect("an ack that had already waited", aged, true)
+
 		disk.Shut()
 		expect("a publish during a stall", publish(j, "m").pos, false)
 		pos := publish(j, "m").pos

@@ -15,9 +15,10 @@
 // # Contract
 //
 // Records are appended between Lock and Unlock and copied into a commit buffer, so an append is a
-// copy and never waits for the disk. One writer goroutine checksums, writes and syncs what has
-// collected (see commit.go); while it syncs, the next batch collects, so a batch is as large as
-// the load makes it and an idle journal syncs at once.
+// copy and never waits for the disk. Large appends copy and checksum outside the lock (see fill.go).
+// One writer goroutine checksums the rest, and writes and syncs what has collected (see commit.go).
+// While it syncs, the next batch collects, so a batch is as large as the load makes it and an idle
+// journal syncs at once.
 //
 // A Position is the place of a record's first byte in an endless log: it grows with each record,
 // is a multiple of 8, never 0, and never used for two committed records. A record at pos is safe

@@ -174,10 +174,13 @@ type Journal struct {
 	hasty   bool      // see Hurry
 	waits   int       // callers of Sync
 	done    sync.Cond // committed moved, failed, or nobody may wait for it any more
-	spares  []*chunk  // for reuse, at most keptChunks
+	spares  []*chunk  // for reuse; see trimSpares
 
 	deferral deferral
 	writers  writers
+
+	// These count the calls of UnlockAndFill for batch and for writing. The writer swaps them under mu.
+	filling, lastFilling *sync.WaitGroup
 
 	log          atomic.Pointer[table]
 	floor        atomic.Uint64
@@ -233,9 +236,14 @@ func (j *Journal) Lock() { j.mu.Lock() }
 
 // Unlock ends appending and wakes the writer.
 func (j *Journal) Unlock() {
+	j.endAppend()
+	j.unlockAndWake()
+}
+
+// endAppend makes the batch due. mu is held.
+func (j *Journal) endAppend() {
 	j.appended.Store(j.total)
 	j.deferral.urgent, j.deferral.holding = len(j.batch) > 0, false
-	j.unlockAndWake()
 }
 
 // Committed is the position up to which everything is safe: the end of the last record that was
@@ -421,6 +429,7 @@ func (j *Journal) init(o Options, segSize int64) {
 	j.done.L = &j.mu
 	j.readers.idle.L = &j.readers.mu
 	j.unused = true
+	j.filling, j.lastFilling = new(sync.WaitGroup), new(sync.WaitGroup)
 	j.log.Store(&table{})
 	j.quit, j.kick = make(chan struct{}), make(chan struct{}, 1)
 }

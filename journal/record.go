@@ -64,7 +64,12 @@ func headCheck(lengthBatch uint64, kindCount uint32, epoch uint64, pos Position)
 func putHead(rec []byte, batch int64, k kind, count int) {
 	order.PutUint64(rec[8:], uint64(len(rec))|uint64(batch/alignment)<<32)
 	order.PutUint32(rec[16:], uint32(k)|uint32(count)<<8)
+	order.PutUint32(rec[20:], 0) // see hasChecks
 }
+
+// hasChecks reports whether putChecks has followed putHead. It errs if the head's check happens to be
+// 0, and the checks are then only computed twice.
+func hasChecks(rec []byte) bool { return order.Uint32(rec[20:]) != 0 }
 
 // putChecks completes the record that b starts with, and gives the room that it takes.
 func putChecks(b []byte, epoch uint64, pos Position) int64 {

@@ -97,20 +97,26 @@ func (j *Journal) needsWriter() bool {
 // unlockAndWake unlocks mu and wakes a goroutine if one is needed. It unlocks first, because the
 // woken thread may preempt this one at once.
 func (j *Journal) unlockAndWake() {
+	writer := j.unlockForWriter()
+	if writer != nil {
+		writer.Signal()
+	}
+}
+
+// unlockForWriter unlocks mu, and returns the event that the caller must signal, or nil.
+func (j *Journal) unlockForWriter() *procs.Event {
+	defer j.mu.Unlock()
 	w := &j.writers
 	if w.waking || len(w.idle) == 0 || !j.needsWriter() {
-		j.mu.Unlock()
-		return
+		return nil
 	}
 	if w.callbacks > 0 && !w.slow {
 		j.armWatchdog()
-		j.mu.Unlock()
-		return
+		return nil
 	}
 	wake := w.idle[len(w.idle)-1]
 	w.idle, w.waking = w.idle[:len(w.idle)-1], true
-	j.mu.Unlock()
-	wake.Signal()
+	return wake
 }
 
 // armWatchdog needs mu. The timer is never stopped, because rearming it would wake another thread.
