@@ -18,10 +18,10 @@ const (
 	spillWindows  = 3  // for which a loop must be saturated
 	mergeWindows  = 10 // for which its load must fit into an earlier loop
 
-	// A second loop does not help if the machine has no idle core, or if the loops wait for the same
-	// lock. Connections therefore move back unless the input rate has risen after reviewWindows.
+	// A move is reviewed after reviewWindows; see spillOutcome.keep. Rates are relative to that before it.
 	reviewWindows   = 5
-	minGain         = 1.05
+	minGain         = 0.05
+	maxLoss         = 0.1
 	maxSpillBackoff = 8 * time.Second
 
 	// maxGroup is the number of busy connections up to which a group is never split.
@@ -33,6 +33,26 @@ const (
 // SetGroup says which connections should share an event loop: those with the same key, such as the
 // publishers and consumers of a queue. 0 is no group. By the reader.
 func (c *Conn) SetGroup(key uint64) { c.group = key }
+
+// spillOutcome is the state some time after a saturated loop has handed connections to another.
+type spillOutcome struct {
+	gain       float64 // of both loops' input rate; 0: unchanged
+	moved      float64 // the share of the work that has moved
+	targetLoad int64
+	lastLoop   bool // the target is the engine's last loop
+}
+
+// keep reports whether the connections stay on their new loop.
+//
+// Another loop does not help if the machine has no idle core, or if the loops wait for the same lock.
+// A higher rate rules out both. Clients with a fixed rate cannot show one, so it also suffices that
+// the target has time left. That does not hold for the last loop, whose core the journal needs too.
+func (o spillOutcome) keep() bool {
+	if o.gain >= min(minGain, o.moved/2) {
+		return true
+	}
+	return o.gain >= -maxLoss && o.targetLoad < saturatedLoad && !o.lastLoop
+}
 
 // workload is one connection's share of a loop's work.
 type workload[C any] struct {

@@ -19,6 +19,7 @@ type balancer struct {
 	measured atomic.Int64 // procs.Now of load
 	received atomic.Int64 // bytes
 	moving   atomic.Bool
+	claimed  atomic.Int64 // procs.Now until which it is the target of a spill
 
 	// Owned by the loop.
 	began, lastEnd, busy time.Duration
@@ -36,6 +37,7 @@ type spill struct {
 	since    time.Duration
 	received int64   // by both loops, at since
 	before   float64 // their rate before the move
+	moved    float64 // the share of the work that conns had
 }
 
 // rate returns the input rate of both loops, and starts the next measurement.
@@ -56,9 +58,13 @@ func (b *balancer) currentLoad(now time.Duration) int64 {
 
 // charge records that t worked from start to end, on n bytes of input.
 func (b *balancer) charge(t *gnetTCP, n int, start, end time.Duration) {
-	// The time since the last turn includes sleep. At most this much of it was gnet's poll and read.
-	const pollCost, bytesPerNanosecond = 6 * time.Microsecond, 2
-	busy := end - start + max(0, min(start-b.lastEnd, pollCost+time.Duration(n/bytesPerNanosecond)))
+	// The time since the last turn was gnet's poll and read, unless it is long enough to include a sleep.
+	const pollCost, shortestSleep, bytesPerNanosecond = 6 * time.Microsecond, 10 * time.Microsecond, 2
+	gap := max(0, start-b.lastEnd)
+	if read := pollCost + time.Duration(n/bytesPerNanosecond); gap > read+shortestSleep {
+		gap = read
+	}
+	busy := end - start + gap
 	b.lastEnd = end
 	b.received.Add(int64(n))
 	b.busy += busy
@@ -111,6 +117,9 @@ func (l *eventLoop) rebalance(now time.Duration) {
 	default:
 		b.spill = nil
 	}
+	if b.spill != nil {
+		b.spill.to.balancer.claimed.Store(int64(now + claimTime))
+	}
 	for _, t := range b.active {
 		t.busy = 0
 	}
@@ -121,7 +130,11 @@ func (l *eventLoop) rebalance(now time.Duration) {
 func (l *eventLoop) considerSpill(load int64, now time.Duration) {
 	b := &l.balancer
 	if b.spill == nil {
-		b.spill = &spill{to: l.engine.leastLoaded(now)}
+		to := l.engine.claimTarget(now)
+		if to == nil {
+			return
+		}
+		b.spill = &spill{to: to}
 		b.spill.rate(l, now)
 	}
 	s := b.spill
@@ -135,6 +148,7 @@ func (l *eventLoop) considerSpill(load int64, now time.Duration) {
 		}
 		s.before = s.rate(l, now)
 		s.conns = l.handOver(chooseMoves(work, float64(load-other)/float64(2*load)), s.to, now)
+		s.moved = float64(totalBusy(s.conns)) / float64(b.busy)
 	}
 	if s.conns == nil {
 		b.spill = nil
@@ -148,7 +162,14 @@ func (l *eventLoop) reviewSpill(now time.Duration) {
 		return
 	}
 	b.spill = nil
-	if s.rate(l, now) >= minGain*s.before {
+	outcome := spillOutcome{
+		gain:       s.rate(l, now)/s.before - 1,
+		moved:      s.moved,
+		targetLoad: s.to.balancer.currentLoad(now),
+		lastLoop:   s.to.index == len(l.engine.loops)-1,
+	}
+	// Tasks alone can saturate a loop, which then has no input rate to compare.
+	if s.before == 0 || outcome.keep() {
 		b.backoff = 0
 		return
 	}
@@ -163,10 +184,7 @@ func (l *eventLoop) handOver(conns []*gnetTCP, to *eventLoop, now time.Duration)
 		return nil
 	}
 	conns = conns[:min(len(conns), maxMoves)]
-	var busy time.Duration
-	for _, t := range conns {
-		busy += t.busy
-	}
+	busy := totalBusy(conns)
 	// Other loops must not count on the same room before the target has measured its new load.
 	target := &to.balancer
 	target.load.Store(target.currentLoad(now) + int64(100*busy/(now-l.balancer.began)))
@@ -175,12 +193,23 @@ func (l *eventLoop) handOver(conns []*gnetTCP, to *eventLoop, now time.Duration)
 	return conns
 }
 
+func totalBusy(conns []*gnetTCP) (busy time.Duration) {
+	for _, t := range conns {
+		busy += t.busy
+	}
+	return busy
+}
+
 func (l *eventLoop) startMoves(conns []*gnetTCP, from, to *eventLoop) {
 	l.balancer.moving.Store(true)
 	l.engine.movers.Go(func() {
 		defer l.balancer.moving.Store(false)
-		for _, t := range conns {
-			t.move(from, to)
+		// Each batch waits for a poll of a saturated loop, and needs a descriptor per connection.
+		const maxBatch = 32
+		extra, release := l.engine.srv.borrowSockets(min(len(conns), maxBatch) - 1)
+		defer release()
+		for batch := range slices.Chunk(conns, 1+extra) {
+			move(from, to, batch...)
 		}
 	})
 }
@@ -193,6 +222,26 @@ func (e *gnetEngine) firstWithRoom(more int64, now time.Duration) *eventLoop {
 		}
 	}
 	return nil
+}
+
+// claimTime is how long a claim lasts. Its owner renews it in each window, and an idle loop has none.
+const claimTime = 2 * loadWindow
+
+// claimTarget returns the least loaded loop that has room and is not the target of another spill, or nil.
+// Loops that are saturated at the same time thus choose different targets, and review only their own move.
+func (e *gnetEngine) claimTarget(now time.Duration) (target *eventLoop) {
+	e.claiming.Lock()
+	defer e.claiming.Unlock()
+	least := int64(roomyLoad + 1)
+	for _, l := range e.loops {
+		if load := l.balancer.currentLoad(now); load < least && l.balancer.claimed.Load() <= int64(now) {
+			target, least = l, load
+		}
+	}
+	if target != nil {
+		target.balancer.claimed.Store(int64(now + claimTime))
+	}
+	return target
 }
 
 func (e *gnetEngine) leastLoaded(now time.Duration) *eventLoop {

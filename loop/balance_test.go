@@ -52,3 +52,21 @@ func TestChooseMovesBalancesManyGroups(t *testing.T) {
 		}
 	}
 }
+
+func TestSpillReview(t *testing.T) {
+	for name, c := range map[string]struct {
+		spillOutcome
+		want bool
+	}{
+		"higher rate":              {spillOutcome{gain: 0.8, moved: 0.5, targetLoad: 100, lastLoop: true}, true},
+		"few of many connections":  {spillOutcome{gain: 0.02, moved: 0.02, targetLoad: 2, lastLoop: true}, true},
+		"fixed rate":               {spillOutcome{moved: 0.5, targetLoad: 50}, true},
+		"fixed rate, no idle core": {spillOutcome{moved: 0.5, targetLoad: 50, lastLoop: true}, false},
+		"shared lock":              {spillOutcome{moved: 0.5, targetLoad: 95}, false},
+		"lower rate":               {spillOutcome{gain: -0.2, moved: 0.5, targetLoad: 50}, false},
+	} {
+		if got := c.keep(); got != c.want {
+			t.Errorf("%s: keep is %t", name, got)
+		}
+	}
+}

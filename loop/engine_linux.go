@@ -25,7 +25,8 @@ type gnetEngine struct {
 	reads   *poller                           // for connections that are read in small pieces
 	epollOf func(gnet.EventLoop) (int, error) // epollOf, except in tests
 
-	movers sync.WaitGroup // goroutines that move connections between loops
+	movers   sync.WaitGroup // goroutines that move connections between loops
+	claiming sync.Mutex     // serializes claimTarget; a leaf
 }
 
 func newEngine(s *Server) (engine, error) { return newGnetEngine(s, epollOf) }

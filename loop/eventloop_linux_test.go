@@ -70,7 +70,7 @@ func TestMovesLoseNothing(t *testing.T) {
 				for c := range s.Conns() {
 					conn, to := c.tr.(*gnetTCP), loops[rng.IntN(len(loops))]
 					if from := conn.loop.Load(); from != to {
-						conn.move(from, to)
+						move(from, to, conn)
 						if conn.loop.Load() == to {
 							moves.Add(1)
 						}

@@ -21,23 +21,32 @@ type arrival struct {
 	moved bool
 }
 
-// move hands t from one loop to another. If any step fails, t stays where it is. It must not be
-// called on a loop.
-func (t *gnetTCP) move(from, to *eventLoop) {
-	nc, err := t.duplicate()
-	if err != nil {
-		return
+// move hands connections from one loop to another. If any step fails for a connection, it stays where it
+// is. It must not be called on a loop.
+func move(from, to *eventLoop, conns ...*gnetTCP) {
+	duplicates := map[*arrival]gnet.Conn{}
+	for _, t := range conns {
+		nc, err := t.duplicate()
+		if err != nil {
+			continue
+		}
+		a := &arrival{conn: t}
+		gc, err := to.client.EnrollContext(nc, a)
+		if err == nil {
+			duplicates[a] = gc
+		}
 	}
-	a := &arrival{conn: t}
-	gc, err := to.client.EnrollContext(nc, a)
-	if err != nil {
-		return
-	}
-	moved := make(chan bool)
-	from.post(func() { moved <- t.leave(from, to, a) })
-	if !<-moved {
-		gc.Close()
-	}
+	done := make(chan struct{})
+	from.post(func() {
+		defer close(done)
+		for a, gc := range duplicates {
+			moved := a.conn.leave(from, to, a)
+			if !moved {
+				gc.Close()
+			}
+		}
+	})
+	<-done
 }
 
 func (t *gnetTCP) duplicate() (net.Conn, error) {

@@ -104,6 +104,23 @@ func (s *Server) ReserveSocket(remote net.Addr) (release func()) {
 	}
 }
 
+// borrowSockets counts up to n descriptors until release is called. It takes at most a quarter of the
+// free ones, so that no client has to wait for them.
+func (s *Server) borrowSockets(n int) (borrowed int, release func()) {
+	if s.opt.MaxSockets == 0 {
+		return n, func() {}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	n = min(n, max(s.opt.MaxSockets-s.sockets(), 0)/4)
+	s.reserved += n
+	return n, func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.reserved -= n
+	}
+}
+
 // Sockets returns the number of descriptors that count against Options.MaxSockets. Any goroutine.
 func (s *Server) Sockets() int {
 	s.mu.Lock()
