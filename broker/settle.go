@@ -245,6 +245,7 @@ func (ch *Channel) applySettlements(t *turn, all *settlements, now int) {
 		for i := 0; i < len(list); {
 			q := list[i].Queue
 			q.mu.Lock()
+			t.urgency.Raise(settleUrgency(&list[i])) // the first of a run stands for all
 			for first := i; i < len(list) && list[i].Queue == q; i++ {
 				s := &list[i]
 				if s.apart && i > first {

@@ -44,7 +44,15 @@ func (t *queueTimers) start() { t.schedule.Start(t.fire) }
 func (t *queueTimers) stop()  { t.schedule.Stop() }
 
 // expiry asks for q to be looked at when its head expires. q's lock is held.
-func (t *queueTimers) expiry(q *Queue, at int64) { t.set(timerKey{q, headExpiry}, at) }
+//
+// The head of a busy queue changes with every batch, and all queues share the schedule's lock. So the
+// timer is never postponed. It fires early instead, and is then set again.
+func (t *queueTimers) expiry(q *Queue, at int64) {
+	if q.expiryTimer == 0 || at < q.expiryTimer {
+		q.expiryTimer = at
+		t.set(timerKey{q, headExpiry}, at)
+	}
+}
 
 // lease asks for q's idle time to be looked at in ms from now.
 func (t *queueTimers) lease(q *Queue, ms int64) { t.set(timerKey{q, idleLease}, t.b.mono()+ms) }
@@ -119,6 +127,7 @@ func (q *Queue) locked(t *turn, f func(*Queue, *turn)) {
 func (q *Queue) expire(t *turn) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	q.expiryTimer = 0
 	if q.deleted {
 		return
 	}

@@ -17,12 +17,14 @@ import (
 // the epoll set with a raised SO_RCVLOWAT, so bulk input, errors and the end of the stream still wake
 // the loop at once, and pausing works as usual. The loop's goroutine owns it.
 type coalescer struct {
-	interval time.Duration // 0: disabled
-	timer    int           // a timerfd, which gnet owns
-	err      error         // of open
-	conns    []*gnetTCP
-	buffer   []byte
-	reads    uint32 // the total weight, over all connections of the loop
+	interval  time.Duration // 0: disabled
+	timer     int           // a timerfd, which gnet owns
+	err       error         // of open
+	conns     []*gnetTCP
+	ackTrials int           // among conns
+	period    time.Duration // of the timer; 0: stopped
+	buffer    []byte
+	reads     uint32 // the total weight, over all connections of the loop
 }
 
 // start adds the timer to the loop. gnet accepts only sockets, so it gets one, and open replaces it.
@@ -61,7 +63,7 @@ func (z *coalescer) observe(t *gnetTCP, n int, released uint32, now time.Duratio
 		return
 	}
 	z.reads += t.pattern.weight(n)
-	if t.pattern.observe(n, released, z.reads, now, z.interval) {
+	if t.pattern.observe(observedRead{n, released, t.urgency}, z.reads, now, z.interval) {
 		z.add(t)
 	} else {
 		z.remove(t)
@@ -80,9 +82,11 @@ func (z *coalescer) add(t *gnetTCP) {
 	}
 	t.coalesced = true
 	z.conns = append(z.conns, t)
-	if len(z.conns) == 1 {
-		z.setTimer(z.interval)
+	t.ackTrial = t.pattern.inAckTrial()
+	if t.ackTrial {
+		z.ackTrials++
 	}
+	z.setTimer()
 }
 
 // remove must be called before t leaves the loop.
@@ -96,12 +100,26 @@ func (z *coalescer) remove(t *gnetTCP) {
 	}
 	i := slices.Index(z.conns, t)
 	z.conns = slices.Delete(z.conns, i, i+1)
-	if len(z.conns) == 0 {
-		z.setTimer(0)
+	if t.ackTrial {
+		t.ackTrial = false
+		z.ackTrials--
 	}
+	z.setTimer()
 }
 
-func (z *coalescer) setTimer(period time.Duration) {
+// setTimer gives the timer the shortest period that a connection needs.
+func (z *coalescer) setTimer() {
+	period := z.interval
+	switch len(z.conns) {
+	case 0:
+		period = 0
+	case z.ackTrials:
+		period = ackInterval(z.interval)
+	}
+	if period == z.period {
+		return
+	}
+	z.period = period
 	t := unix.NsecToTimespec(int64(period))
 	if err := unix.TimerfdSettime(z.timer, 0, &unix.ItimerSpec{Interval: t, Value: t}, nil); err != nil {
 		panic(fmt.Sprintf("BUG: loop: timerfd_settime: %v", err))
@@ -115,7 +133,7 @@ func (z *coalescer) tick(l *eventLoop, now time.Duration) (end time.Duration) {
 		t := z.conns[i]
 		if n := z.read(t); n > 0 {
 			now = l.receive(t, z.buffer[:n], now)
-		} else if now-t.pattern.last >= maxGap*z.interval {
+		} else if now-t.pattern.last >= maxGap*t.pattern.period(z.interval) {
 			z.remove(t)
 		}
 	}

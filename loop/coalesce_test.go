@@ -5,6 +5,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/firemq/firemq/internal/urgency"
 )
 
 const interval = 500 * time.Microsecond
@@ -15,6 +17,7 @@ type modelClient struct {
 	window   int           // writes after which it waits; 0: it never does
 	response time.Duration // from the read of the window's last write to the next write
 	others   int           // reads of other connections of the loop, for each of its own
+	urgency  urgency.Level
 }
 
 // simulate returns the messages and the reads of ten seconds. It models the coalescer's timer.
@@ -24,8 +27,8 @@ func (c modelClient) simulate(interval time.Duration, random *rand.Rand) (messag
 	vary := func(d time.Duration) time.Duration { return time.Duration(float64(d) * (0.8 + 0.4*random.Float64())) }
 	for write := time.Hour; write < time.Hour+10*time.Second; reads++ {
 		read := write
-		if coalesced && write-p.last < maxGap*interval {
-			read += interval - write%interval
+		if period := p.period(interval); coalesced && write-p.last < maxGap*period {
+			read += period - write%period
 		}
 		n := 0
 		for write <= read {
@@ -36,7 +39,7 @@ func (c modelClient) simulate(interval time.Duration, random *rand.Rand) (messag
 				break
 			}
 		}
-		coalesced = interval > 0 && p.observe(100*n, 0, uint32(reads*(1+c.others)), read, interval)
+		coalesced = interval > 0 && p.observe(observedRead{100 * n, 0, c.urgency}, uint32(reads*(1+c.others)), read, interval)
 	}
 	return messages, reads
 }
@@ -46,6 +49,8 @@ func TestCoalescingSavesReadsOfPipeliningClients(t *testing.T) {
 	for name, c := range map[string]modelClient{
 		"steady":     {gap: 10 * µs},
 		"paced":      {gap: 200 * µs, others: 4},
+		"backlog":    {gap: 200 * µs, urgency: urgency.Backlogged},
+		"spare acks": {gap: 700 * µs, urgency: urgency.SpareAcks},
 		"long burst": {gap: 50 * µs, window: 400, response: 20 * time.Millisecond, others: 1},
 	} {
 		messages, reads := c.simulate(interval, rand.New(rand.NewPCG(1, 1)))
@@ -56,9 +61,54 @@ func TestCoalescingSavesReadsOfPipeliningClients(t *testing.T) {
 }
 
 func TestLightlyLoadedLoopReadsAtOnce(t *testing.T) {
-	c := modelClient{gap: time.Second / 6000, others: 1} // the other reads are the consumer's acks
-	if messages, reads := c.simulate(interval, rand.New(rand.NewPCG(1, 1))); reads != messages {
-		t.Errorf("%d reads for %d messages", reads, messages)
+	for _, c := range []modelClient{
+		{gap: time.Second / 6000, others: 1}, // the other reads are the consumer's acks
+		{gap: time.Second / 6000, others: 1, urgency: urgency.Urgent},
+		{gap: time.Second / 1000, urgency: urgency.Backlogged},
+		{gap: time.Second / 500, urgency: urgency.SpareAcks},
+	} {
+		if messages, reads := c.simulate(interval, rand.New(rand.NewPCG(1, 1))); reads != messages {
+			t.Errorf("%+v: %d reads for %d messages", c, reads, messages)
+		}
+	}
+}
+
+func TestRequestsAmongSpareAcksAreRarelyDelayed(t *testing.T) {
+	const gap, acksPerRequest, requests = 200 * time.Microsecond, 100, 1000
+	for _, request := range []urgency.Level{urgency.Unknown, urgency.Backlogged, urgency.Urgent} {
+		var p readPattern
+		now, delayed := time.Hour, 0
+		for range requests {
+			for range acksPerRequest {
+				now += gap
+				p.observe(observedRead{21, 0, urgency.SpareAcks}, 0, now, interval)
+			}
+			if p.inAckTrial() {
+				delayed++
+			}
+			p.observe(observedRead{100, 0, request}, 0, now, interval)
+			if p.trial != nil {
+				t.Fatalf("urgency %d does not end an ack trial", request)
+			}
+		}
+		if delayed == 0 || delayed > requests/50 {
+			t.Errorf("urgency %d: %d of %d requests met a trial", request, delayed, requests)
+		}
+	}
+}
+
+func TestTrialEndsWithTheBacklog(t *testing.T) {
+	var p readPattern
+	now := time.Hour
+	for ; p.trial == nil; now += interval / 4 {
+		p.observe(observedRead{100, 0, urgency.Backlogged}, 0, now, interval)
+	}
+	for range reviewTime + 1 {
+		now += interval
+		p.observe(observedRead{400, 0, urgency.Urgent}, 0, now, interval)
+	}
+	if p.trial != nil {
+		t.Error("the trial continues")
 	}
 }
 
@@ -116,7 +166,7 @@ func (c modelConsumer) simulate() (backlog, reads int) {
 			acked += acks * c.ackEvery
 			released := min(published, acked+c.prefetch) - delivered
 			delivered += released
-			coalesced = p.observe(acks*ackSize, uint32(100*released), uint32(reads*minLoopReads), time.Hour+elapsed, interval)
+			coalesced = p.observe(observedRead{acks * ackSize, uint32(100 * released), urgency.Backlogged}, uint32(reads*minLoopReads), time.Hour+elapsed, interval)
 			reads++
 		}
 		lengths = append(lengths, published-delivered)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/firemq/firemq/internal/admission"
 	"github.com/firemq/firemq/internal/monotonic"
+	"github.com/firemq/firemq/internal/urgency"
 	"github.com/firemq/firemq/pool"
 )
 
@@ -79,6 +80,9 @@ type Conn struct {
 	want   int           // the length of carry at which the session can go on, 0: any more
 	waited time.Duration // in Wait, during the current turn
 	group  uint64        // see SetGroup
+	// See ReportUrgency.
+	urgency  urgency.Level
+	ackTrial bool
 
 	got, wrote          atomic.Bool  // since the last tick
 	lastRead, lastWrite atomic.Int64 // monotonic.Nanos, written by the ticker

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/firemq/firemq/internal/procs"
+	"github.com/firemq/firemq/internal/urgency"
 )
 
 // eventLoop is one of gnet's event loops. Each has a gnet.Client of its own, because a Client does
@@ -140,6 +141,7 @@ func (l *eventLoop) OnTraffic(gc gnet.Conn) gnet.Action {
 // receive gives a connection its input, and returns the time after that.
 func (l *eventLoop) receive(t *gnetTCP, b []byte, now time.Duration) (end time.Duration) {
 	staged := t.out.total.Load()
+	t.urgency = urgency.Unknown
 	if t.tls != nil {
 		t.tls.decrypt(b, (*gnetTCP).receive)
 	} else {

@@ -203,6 +203,18 @@ func TestCoalescedConnection(t *testing.T) {
 		}
 		must.Eventually(t, "the end of the timer", idle)
 
+		onLoop(func(z *coalescer) {
+			c.pattern = readPattern{last: procs.Now(), trial: &trial{reason: spareAcks, before: readSample{reads: 1, bytes: 1}}}
+			z.add(c)
+		})
+		nc.Write([]byte("request"))
+		expect([]byte("request"))
+		onLoop(func(z *coalescer) {
+			if c.pattern.trial != nil || z.ackTrials != 0 || z.period != 0 {
+				t.Error("a request has not ended the ack trial")
+			}
+		})
+
 		coalesce()
 		c.Pause(1)
 		before := c.received.Load()

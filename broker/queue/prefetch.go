@@ -17,3 +17,6 @@ func (q *Queue) SetPrefetch(c *Consumer, n uint32) {
 
 // Unacked returns the number of the consumer's unsettled deliveries.
 func (c *Consumer) Unacked() int { return int(c.inflight) }
+
+// Allowance returns the number of further deliveries that the consumer's prefetch or credit allows.
+func (c *Consumer) Allowance() uint64 { return c.room }

@@ -17,6 +17,7 @@ var arrows = map[string][]string{
 	"internal/misspelt":   {},
 	"internal/ports":      {},
 	"internal/procs":      {},
+	"internal/urgency":    {},
 	"internal/monotonic":  {},
 	"internal/pemfile":    {},
 	"internal/secretfile": {},
@@ -106,7 +107,7 @@ var arrows = map[string][]string{
 	"broker/internal/inventory":  {},
 	"broker": {
 		"broker/internal/transcode", "broker/internal/compact", "broker/internal/streams", "broker/internal/topics",
-		"internal/monotonic", "internal/dataformat",
+		"internal/monotonic", "internal/dataformat", "internal/urgency",
 		"broker/internal/stream", "internal/frames/chunk", "internal/frames/amqp10", "internal/frames/kafka",
 		"internal/flow", "broker/internal/headers", "broker/internal/readahead", "broker/internal/store",
 		"broker/auth", "internal/dedup", "broker/message", "broker/policy", "broker/queue", "frames/table",
@@ -127,7 +128,7 @@ var arrows = map[string][]string{
 	// Bytes in, broker calls, bytes out; and sockets, which know no protocol.
 	"session":                           {"internal/monotonic", "pool", "internal/forwarded"},
 	"session/internal/sessiontest":      {"broker", "internal/must", "internal/vfs", "journal", "pool"},
-	"session/internal/driver":           {"internal/admission", "internal/flow", "broker", "broker/auth", "frames/table", "session"},
+	"session/internal/driver":           {"internal/admission", "internal/flow", "internal/urgency", "broker", "broker/auth", "frames/table", "session"},
 	"session/amqp":                      {"broker", "broker/auth", "broker/message", "broker/queue", "frames/amqp", "frames/table", "pool", "session", "session/internal/driver", "session/amqp10"},
 	"session/amqp10":                    {"broker", "broker/auth", "broker/message", "broker/policy", "frames/table", "internal/frames/amqp10", "internal/frames/amqp10/filter", "session/internal/driver", "pool", "route", "session"},
 	"session/fmq1":                      {"internal/monotonic", "internal/flow", "broker", "broker/message", "broker/queue", "frames/fmq1", "frames/table", "pool", "session", "session/internal/driver"},
@@ -142,7 +143,7 @@ var arrows = map[string][]string{
 	"session/kafka":                     {"internal/dataformat", "internal/monotonic", "broker", "broker/auth", "broker/message", "frames/table", "internal/flow", "internal/frames/kafka", "session/kafka/internal/kafkagroup", "pool", "session", "session/internal/driver"},
 	"internal/frames/stream":            {"internal/frames/chunk"},
 	"session/stream":                    {"internal/monotonic", "broker", "broker/auth", "broker/message", "frames/table", "internal/frames/chunk", "session/internal/driver", "internal/flow", "internal/frames/stream", "route", "session"},
-	"loop":                              {"internal/admission", "internal/monotonic", "internal/forwarded", "internal/websocket", "pool", "internal/procs"},
+	"loop":                              {"internal/admission", "internal/monotonic", "internal/forwarded", "internal/websocket", "pool", "internal/procs", "internal/urgency"},
 
 	// Replication, below the journal.
 	"internal/cluster/status":  {"internal/admission"},

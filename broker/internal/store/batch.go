@@ -1,6 +1,8 @@
 package store
 
 import (
+	"time"
+
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/journal"
@@ -29,6 +31,10 @@ type Batch struct {
 	HasKeys bool
 	// Acked marks settlements that come from acks. Alone, they do not start a commit at once.
 	Acked bool
+	// AckAge is the time for which those acks may have waited in the socket.
+	AckAge time.Duration
+
+	fill journal.Fill
 
 	publishes []publish
 	streamed  []streamed
@@ -84,8 +90,8 @@ func (b *Batch) SetState(id, seq uint64, s queue.State) {
 
 // Append writes the batch and returns the position of its last record, or 0 if it is empty.
 func (s *Store) Append(b *Batch) (last Position) {
-	atomic, hasKeys, acked := b.Atomic, b.HasKeys, b.Acked
-	b.Atomic, b.HasKeys, b.Acked = false, false, false
+	atomic, hasKeys, acked, ackAge := b.Atomic, b.HasKeys, b.Acked, b.AckAge
+	b.Atomic, b.HasKeys, b.Acked, b.AckAge = false, false, false, 0
 	if !b.HasPublishes() && len(b.settled)+len(b.states)+len(b.markers) == 0 {
 		return 0
 	}
@@ -101,7 +107,7 @@ func (s *Store) Append(b *Batch) (last Position) {
 	var head [maxHeadSize]byte
 	j.Lock()
 	for _, p := range publishes {
-		last = j.PublishShared(p.targets, weight(uint32(len(p.msg.Body()))), encodeHead(&head, p.msg), p.msg.Buf())
+		last = j.Reserve(&b.fill, p.targets, weight(uint32(len(p.msg.Body()))), encodeHead(&head, p.msg), p.msg.Buf())
 		p.msg.SetPosition(last)
 		if hasKeys {
 			j.Keep(last)
@@ -119,9 +125,9 @@ func (s *Store) Append(b *Batch) (last Position) {
 		last = j.Settle(r.queue, r.first, r.last) // merges adjacent ranges
 	}
 	if acked && !atomic && len(publishes)+len(b.states) == 0 {
-		j.UnlockDeferred()
+		j.UnlockAged(ackAge)
 	} else {
-		j.Unlock()
+		j.UnlockAndFill(&b.fill)
 	}
 	for _, r := range b.settled {
 		j.Free(r.pos, int(r.last-r.first+1), r.weight)
