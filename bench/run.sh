@@ -6,6 +6,7 @@
 #   bench/run.sh FLAG... [LOAD...]    any brokers and loads; bench/run.sh -help lists them
 #   bench/run.sh cluster | spread     shortcuts for two such runs
 #   bench/run.sh cores [LOAD...]      the rate with 1, 2, 4 and more cores, up to those of the machine
+#   bench/run.sh serial [SECONDS]     the CPU share of each serial stage, with GOMAXPROCS=16 unless it is set
 #   bench/run.sh growth [CASE...]     each kind of object at its usual size and at ten times that
 #   bench/run.sh growth -publish      all growth cases; rewrites their table in BENCHMARKS.md
 #   bench/run.sh backlog [CASE...]    backlogs on a simulated cloud volume; needs root, or -dir DIR
@@ -48,6 +49,11 @@ mixed)
 	set -- -mixed -brokers "firemq-quorum,rabbitmq-quorum,firemq-cluster,rabbitmq-cluster${BASE:+,base-quorum}" "$@"
 	;;
 tables) set -- -tables ;;
+serial)
+	go build -o "$dir" ./bench/profile
+	GOMAXPROCS=${GOMAXPROCS:-16} "$dir/profile" -firemq "$dir/firemq" -seconds "${2:-30}" -serial
+	exit
+	;;
 profile)
 	mkdir -p .cache
 	go run ./bench/profile -firemq "$dir/firemq" -seconds "${2:-5}" -csv .cache/profile.csv \
