@@ -78,8 +78,12 @@ var fixtures = []fixture{
 		{"scrape-groups", "Scrape", request(scrapeGroups)},
 		{"group-list", "The API's whole list", request(listGroups)},
 	}},
-	{"failover", "durable queues on three nodes", 10_000, "-cluster", declareDurable, []operation{
+	{"failover", "durable queues on three nodes", 10_000, "-cluster", declareReplicated, []operation{
 		{"kill-leader", "Kill the leader", failover},
+	}},
+	// A former leader starts a broker in memory that it already has, so each change gets new nodes.
+	{"handover", "durable queues on three nodes", 10_000, "-cluster", declareReplicated, []operation{
+		{"transfer-leader", "Transfer leadership", handover},
 	}},
 }
 

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"time"
 
 	"github.com/firemq/firemq/frames/amqp"
 )
@@ -133,36 +132,3 @@ func bindingsAre(multiple int) step { return listed("/api/bindings?paginate=true
 func listQueues(t *trial) error { return t.readPage("/api/queues/" + growthVhost + "?") }
 
 func scrapeQueues(t *trial) error { return t.scrapeGauge("rabbitmq_queues") }
-
-// failover measures the time from the leader's death to the next confirm, as the stall. The CPU
-// time is that of the other two nodes.
-func failover(t *trial) (cost, error) {
-	b := t.broker
-	// A confirm shows that a follower has the declarations, and then the nodes become quiet.
-	if err := confirmOne(t); err != nil {
-		return cost{}, err
-	}
-	if _, err := t.settle(); err != nil {
-		return cost{}, err
-	}
-	leader := b.detachLeader()
-	var pause time.Duration
-	usage, err := t.complete(func(t *trial) error {
-		began := time.Now()
-		kill(leader)
-		err := t.await(confirmOne)
-		pause = time.Since(began)
-		return err
-	}, queuesAre(1))
-	return cost{cpu: milliseconds(usage.CPU), stall: milliseconds(pause), memory: mebibytes(usage.RSS)}, err
-}
-
-// confirmOne publishes a persistent message to the last queue, on a new connection.
-func confirmOne(t *trial) error {
-	if err := t.connectAMQP(growthVhost); err != nil {
-		return err
-	}
-	t.amqp.add(&amqp.ConfirmSelect{NoWait: true})
-	t.amqp.addPublish(queueName(t.size-1), persistentProperties)
-	return t.amqp.call(amqp.IDBasicAck)
-}
