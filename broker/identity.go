@@ -253,8 +253,10 @@ func (r *recovery) drop(q *recovered) {
 // resolve runs after the replay. It drops placeholders and empty omitted queues, and returns the
 // unknown queues that have messages.
 func (r *recovery) resolve() (unknown []UnknownQueue) {
-	for _, id := range slices.Sorted(maps.Keys(r.queues)) {
-		if !r.unknown[id] && !r.omitted[id] {
+	doubtful := maps.Clone(r.unknown)
+	maps.Copy(doubtful, r.omitted)
+	for _, id := range slices.Sorted(maps.Keys(doubtful)) {
+		if r.queues[id] == nil {
 			continue
 		}
 		q, found := r.queues[id], UnknownQueue{ID: id}

@@ -113,12 +113,25 @@ func (q *Queue) afterCrash(e queue.Entry) queue.Entry {
 
 // queuesByID returns the queues that can have records in the journal, in locking order.
 func (b *Broker) queuesByID() []*Queue {
+	// With the id beside it, a comparison need not load the queue from memory.
+	type entry struct {
+		id uint64
+		q  *Queue
+	}
 	b.topo.RLock()
-	queues := slices.Collect(maps.Values(b.topo.byID))
+	entries := make([]entry, 0, len(b.topo.byID))
+	for id, q := range b.topo.byID {
+		entries = append(entries, entry{id, q})
+	}
 	vhosts := maps.Clone(b.topo.vhosts)
 	b.topo.RUnlock()
-	queues = slices.DeleteFunc(queues, func(q *Queue) bool { return vhosts[q.vhost] == nil }) // as in queueByID
-	slices.SortFunc(queues, compareIDs)
+	slices.SortFunc(entries, func(a, b entry) int { return cmp.Compare(a.id, b.id) })
+	queues := make([]*Queue, 0, len(entries))
+	for _, e := range entries {
+		if vhosts[e.q.vhost] != nil { // as in queueByID
+			queues = append(queues, e.q)
+		}
+	}
 	return queues
 }
 

@@ -34,9 +34,9 @@ type recovered struct {
 	backlog *store.Backlog
 }
 
-func (b *Broker) recover() (Recovery, error) {
+func (b *Broker) recover(start *Snapshot) (Recovery, error) {
 	begun, r := time.Now(), newRecovery(b)
-	if err := r.restore(&b.opt.Start); err != nil {
+	if err := r.restore(start); err != nil {
 		return Recovery{}, fmt.Errorf("%w: %w", ErrDefinitions, err)
 	}
 	stats, err := b.store.Open(r.replay, r.accept, r.number)
@@ -59,9 +59,10 @@ func (b *Broker) recover() (Recovery, error) {
 			rec.Queues++
 		}
 	}
-	if b.topo.pos > b.opt.Start.Position {
+	if b.topo.pos > b.opt.Start.Position || b.topo.nextID > max(b.opt.Start.NextQueueID, 1) {
 		// A crash preceded the snapshot of these changes. Until there is one, the journal can free
-		// no segment from theirs on, and write no checkpoint.
+		// no segment from theirs on, and write no checkpoint. The id of a queue whose declaration is
+		// lost must be saved too, because a checkpoint hides the records that show it to be in use.
 		b.opt.OnChange()
 	}
 	b.stoppedCleanly, rec.Damaged, rec.Took = r.replay.StoppedCleanly(), append(r.replay.Damaged, r.streamDamage...), time.Since(begun)
@@ -107,7 +108,23 @@ func (r *recovery) restore(s *Snapshot) error {
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
+	r.reserve(s.Queues)
 	return r.restoreQueues(s)
+}
+
+// reserve sizes the maps of queues, which are still empty. Growing them would hash each key again.
+func (r *recovery) reserve(queues []QueueDef) {
+	counts := map[string]int{}
+	for i := range queues {
+		counts[queues[i].VHost]++
+	}
+	for name, v := range r.b.topo.vhosts {
+		v.queues = make(map[string]*Queue, counts[name])
+	}
+	r.b.topo.byID = make(map[uint64]*Queue, len(queues))
+	r.queues = make(map[uint64]*recovered, len(queues))
+	r.replay.Reserve(len(queues))
+	r.b.routes.ReserveQueues(len(queues))
 }
 
 // Topology implements store.Catalog.
@@ -174,11 +191,11 @@ func (r *recovery) newQueue(d *QueueDef) (*Queue, error) {
 	if r.b.topo.vhosts[d.VHost] == nil {
 		return nil, fmt.Errorf("queue '%s' belongs to vhost '%s', which is not defined", d.Name, d.VHost)
 	}
-	settings, invalid := policy.Parse(d.Args, policy.Properties{Durable: true, AutoDelete: d.AutoDelete}, queueName(d.Name, d.VHost))
-	if invalid != nil {
-		return nil, invalid
+	settings, err := r.b.topo.settings.parse(d)
+	if err != nil {
+		return nil, err
 	}
-	q := r.b.makeQueue(d, &settings)
+	q := r.b.makeQueue(d, settings)
 	q.durable, q.declared = true, true
 	return q, nil
 }

@@ -352,7 +352,11 @@ func TestTopicsDuringARollingUpgrade(t *testing.T) {
 		restart()
 		n.expectTopics("t[t t-1 t-2]")
 
+		early := HasUnloggedTopics(n.b)
 		n.format.Store(dataformat.TopicLists)
+		if early || !HasUnloggedTopics(n.b) {
+			n.t.Error("a stop must save the lists after the upgrade, and only then")
+		}
 		n.deleteStream("t-1")
 		restart()
 		n.expectTopics("t[t ? t-2]")

@@ -36,6 +36,7 @@ type topology struct {
 	version atomic.Uint64 // counts durable changes; needs no lock
 
 	parameters catalog.Parameters
+	settings   sharedSettings
 
 	nextID          uint64         // of the next durable queue
 	transientQueues uint64         // ids assigned from transientIDs on
@@ -353,7 +354,7 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 		v.addHidden(q)
 		return
 	}
-	s := v.settingsOf(q)
+	s := t.settings.resolve(v, q)
 	q.settings.Store(s)
 	b.timeouts.note(s.ConsumerTimeout)
 	if len(s.Definition) == 0 {
@@ -368,7 +369,9 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 	if s.Config.Quorum && b.store.Durable() {
 		q.quorum, q.mark = true, queuestate.NewDeliveryMark(b.store, q.id)
 	}
-	q.rewindow(s.Dedup, b.opt.Now())
+	if s.Dedup.On { // spares the other queues a reading of the clock
+		q.rewindow(s.Dedup, b.opt.Now())
+	}
 	q.used.Store(b.mono())
 	q.kept = int64(q.args.Memory())
 	t.arguments.Add(q.kept)

@@ -261,6 +261,19 @@ func (t *Table[Q]) AddQueue(vhost, queue string, q Q) bool {
 	return true
 }
 
+// ReserveQueues prepares a table without queues for n calls of AddQueue.
+func (t *Table[Q]) ReserveQueues(n int) {
+	each := n / len(t.shards)
+	for i := range t.shards {
+		sh := &t.shards[i]
+		sh.mu.Lock()
+		if sh.queues == nil && each > 0 {
+			sh.queues = make(map[name]*node[Q], each+each/8)
+		}
+		sh.mu.Unlock()
+	}
+}
+
 // detach ends a binding at its source, whose lock is held.
 func (ex *exchange[Q]) detach(b *binding[Q]) {
 	delete(ex.out, b.id)

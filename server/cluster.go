@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/firemq/firemq/broker"
@@ -27,13 +28,14 @@ type member struct {
 	*cluster.Node
 	s       *Server
 	standby *instance // holds the replicated users, for requests that a follower answers itself
-	users   standbyUsers
+	loaded  standbyDefinitions
 
 	diskWatch
 	kafkaNodes kafkaNodes
 
-	quit    chan struct{}
-	running sync.WaitGroup
+	stopping atomic.Bool // a shutdown has begun
+	quit     chan struct{}
+	running  sync.WaitGroup
 }
 
 // openMember opens the cluster node, which stays passive until start.
@@ -112,7 +114,8 @@ func (m *member) lead(t *cluster.Term) error {
 		}
 		return nil
 	}
-	dir := &datadir.Dir{FS: t.FS, Path: s.opt.Data}
+	dir := &datadir.Dir{FS: t.FS, Path: s.opt.Data, Decoded: m.leaveStandby()}
+	defer m.loaded.leading.Store(false)
 	if err := dir.SetAsideAmended(m.Store().Amended()); err != nil {
 		return err
 	}
@@ -144,6 +147,8 @@ func (m *member) lead(t *cluster.Term) error {
 	m.recordLosses(running, dir)
 	if t.Retired.Err() == nil {
 		err = context.Cause(running)
+	} else if t.Lost.Err() == nil && !m.stopping.Load() { // a shutdown has saved already
+		in.saveBeforeHandover(t.Lost)
 	}
 	in.clients.refuse()
 	in.broker.BeginHandover()

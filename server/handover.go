@@ -11,7 +11,21 @@ const (
 	flushPoll = 2 * time.Millisecond
 	// flushPatience is how long a handover waits without any further connection becoming flushed.
 	flushPatience = 50 * time.Millisecond
+	// savePatience is how long a handover is postponed for a save, which can wait for disk space.
+	savePatience = 3 * time.Second
 )
+
+// saveBeforeHandover saves changed definitions while the connected clients are still served. It
+// leaves at least half of the time of ctx for the handover.
+func (in *instance) saveBeforeHandover(ctx context.Context) {
+	patience := savePatience
+	if deadline, ok := ctx.Deadline(); ok {
+		patience = min(patience, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	in.saver.flush(ctx)
+}
 
 // release lets the clients of a stopped broker close in their own time, until ctx ends. Their sessions
 // have left the broker, so they need not delay the next leader.

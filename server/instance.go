@@ -74,6 +74,9 @@ func (s *Server) openInstance(dir *datadir.Dir, o broker.Options) (*instance, er
 	}
 	if dir != nil {
 		in.groups.AbortRestored(dir.RestoredAt())
+		if dir.Unsaved { // also if the start fails before provision saves
+			in.saver.pending.Store(true)
+		}
 	}
 	in.recovery = Recovery{Queues: rec.Queues, Messages: rec.Messages, Damaged: len(rec.Damaged), Took: rec.Took}
 	in.saver.start(b)
@@ -130,7 +133,7 @@ func (s *Server) provision(in *instance, imports bool, failed <-chan struct{}) e
 	return err
 }
 
-// close saves the definitions and closes the broker, whose sessions must have ended.
+// close saves any changed definitions and closes the broker, whose sessions must have ended.
 func (in *instance) close() error {
 	in.mqtt.Close()
 	in.groups.Close()

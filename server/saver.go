@@ -26,23 +26,28 @@ func saveAfter(took time.Duration) time.Duration {
 
 // saver rewrites definitions.json shortly after a durable change.
 type saver struct {
-	dir  *datadir.Dir // nil: nothing is kept
-	log  *slog.Logger
-	b    *broker.Broker // set by start
-	wake chan struct{}  // holds one token: something changed
-	quit func()         // set by start
-	over chan struct{}
+	dir     *datadir.Dir // nil: nothing is kept
+	log     *slog.Logger
+	b       *broker.Broker     // set by start
+	wake    chan struct{}      // holds one token: something changed
+	flushes chan chan struct{} // each is closed after its save
+	quit    func()             // set by start
+	over    chan struct{}
 
-	writing sync.Mutex            // held by now: the outermost lock
+	pending atomic.Bool           // a change is neither saved nor being saved
 	failure atomic.Pointer[error] // result of the last save; nil before the first
+
+	writing   sync.Mutex // held by saveIf: the outermost lock
+	userEpoch uint64     // of the saved users; guarded by writing
 }
 
 func newSaver(dir *datadir.Dir, log *slog.Logger) *saver {
-	return &saver{dir: dir, log: log, wake: make(chan struct{}, 1), over: make(chan struct{})}
+	return &saver{dir: dir, log: log, wake: make(chan struct{}, 1), flushes: make(chan chan struct{}), over: make(chan struct{})}
 }
 
 // changed asks for a rewrite. Any goroutine; never blocks.
 func (s *saver) changed() {
+	s.pending.Store(true)
 	select {
 	case s.wake <- struct{}{}:
 	default:
@@ -50,7 +55,7 @@ func (s *saver) changed() {
 }
 
 func (s *saver) start(b *broker.Broker) {
-	s.b = b
+	s.b, s.userEpoch = b, b.Users().Epoch()
 	ctx, quit := context.WithCancel(context.Background())
 	s.quit = quit
 	go s.run(ctx)
@@ -58,44 +63,72 @@ func (s *saver) start(b *broker.Broker) {
 
 func (s *saver) run(ctx context.Context) {
 	defer close(s.over)
-	for took := time.Duration(0); ; {
+	var took time.Duration
+	var due <-chan time.Time // nil until a change
+	wake := s.wake           // nil while a save is due
+	for ctx.Err() == nil {
 		select {
 		case <-ctx.Done():
-			return
-		case <-s.wake:
-		}
-		delay := time.NewTimer(saveAfter(took))
-		select {
-		case <-ctx.Done():
-			delay.Stop()
-			return
-		case <-delay.C:
-		}
-		began := time.Now()
-		err := s.save(ctx)
-		if ctx.Err() != nil {
-			return
-		}
-		if took = time.Since(began); err != nil {
-			s.log.Error("cannot save definitions.json; retrying (the journal retains the changes)", "error", err)
-			s.changed()
+		case <-wake:
+			wake, due = nil, time.After(saveAfter(took))
+		case <-due:
+			wake, due = s.wake, nil
+			if s.pending.Load() {
+				began := time.Now()
+				s.saveOrRetry(ctx)
+				took = time.Since(began)
+			}
+		case done := <-s.flushes:
+			s.saveOrRetry(context.Background()) // stop would have to begin again
+			close(done)
 		}
 	}
 }
 
-// now rewrites the file with the state at this moment. A start calls it beside the goroutine, which a change of that
-// start may have woken: two at once would write the same file beside definitions.json, and the later of their states
-// might not be the one that stays.
-func (s *saver) now() error { return s.save(context.Background()) }
-
-// save is now, but abandons the write when ctx ends.
-func (s *saver) save(ctx context.Context) (err error) {
-	if s.dir == nil {
-		return nil
+func (s *saver) saveOrRetry(ctx context.Context) {
+	err := s.saveIf(ctx, s.pending.Load)
+	if err != nil && ctx.Err() == nil {
+		s.log.Error("cannot save definitions.json; retrying (the journal retains the changes)", "error", err)
+		s.changed()
 	}
+}
+
+// flush saves a pending change without the usual delay. The save continues if ctx ends first.
+func (s *saver) flush(ctx context.Context) {
+	done := make(chan struct{})
+	select {
+	case s.flushes <- done:
+	case <-s.over:
+		return
+	case <-ctx.Done():
+	}
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}
+
+// now rewrites the file with the state at this moment.
+func (s *saver) now() error {
+	return s.saveIf(context.Background(), func() bool { return true })
+}
+
+// saveIf calls needed after any save in progress has ended. It abandons the write when ctx ends.
+func (s *saver) saveIf(ctx context.Context, needed func() bool) (err error) {
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	defer func() { s.failure.Store(&err) }()
+	if s.dir == nil || !needed() {
+		return nil
+	}
+	// Before the snapshot, so that a concurrent change is either in it or pending.
+	s.pending.Store(false)
+	s.userEpoch = s.b.Users().Epoch()
+	defer func() {
+		s.failure.Store(&err)
+		if err != nil {
+			s.pending.Store(true)
+		}
+	}()
 	snap := s.b.Snapshot()
 	if err := s.b.Commit(&snap); err != nil {
 		return err
@@ -107,13 +140,22 @@ func (s *saver) save(ctx context.Context) (err error) {
 	return nil
 }
 
-// stop ends the goroutine and writes the final state. It abandons a write in progress, which with
-// large definitions could use up the shutdown timeout for a file that is replaced at once.
+// stop ends the goroutine and leaves current definitions, which the last checkpoint needs. It
+// abandons a delayed write in progress, which with large definitions could use up the shutdown
+// timeout for a file that is replaced at once.
 func (s *saver) stop() error {
 	if s.b == nil {
 		return nil
 	}
 	s.quit()
 	<-s.over
-	return s.now()
+	return s.saveIf(context.Background(), s.outdated)
+}
+
+// outdated also finds the differences that no call of changed reports. writing must be held.
+func (s *saver) outdated() bool {
+	return s.pending.Load() ||
+		s.userEpoch != s.b.Users().Epoch() || // an embedding program can omit UsersChanged
+		broker.HasUnloggedTopics(s.b) ||
+		!s.dir.Intact() // the broker may have the only good copy
 }

@@ -13,6 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/broker/definitions"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -118,5 +119,51 @@ func declareLargeQueues(t *testing.T, s *Server, n int) {
 	}
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestShutdownSavesOnlyOutdatedDefinitions(t *testing.T) {
+	o := Options{AMQP: free, Data: t.TempDir(), NoSync: true}
+	file := filepath.Join(o.Data, "definitions.json")
+	must.Succeed(t, must.Get(Start(t.Context(), o))(t).Shutdown(within(t)))
+	var failing atomic.Bool
+	for _, c := range []struct {
+		name   string
+		change func(*instance)
+		saves  int64
+	}{
+		{"no change", func(*instance) {}, 0},
+		{"pending change", func(in *instance) { in.broker.AddVHost("a") }, 1},
+		{"flushed change", func(in *instance) {
+			in.broker.AddVHost("b")
+			in.saver.flush(t.Context())
+		}, 1},
+		{"failed save", func(in *instance) {
+			failing.Store(true)
+			defer failing.Store(false)
+			in.broker.AddVHost("c")
+			in.saver.now()
+		}, 1},
+		{"unreported user", func(in *instance) { in.broker.Users().SetTags("guest", "monitoring") }, 1},
+		{"edited file", func(*instance) { os.WriteFile(file, []byte("{}"), 0o600) }, 1},
+		{"deleted catalog", func(*instance) { os.Remove(filepath.Join(o.Data, "journal", "catalog")) }, 1},
+	} {
+		s := must.Get(Start(t.Context(), o))(t)
+		in := s.current.Load()
+		var saves atomic.Int64
+		in.dir.FS = &vfs.Faults{FS: in.dir.FS, Check: func(op vfs.Op) error {
+			if failing.Load() {
+				return os.ErrPermission
+			}
+			if op.Kind == vfs.OpRename && strings.HasPrefix(op.Name, file) {
+				saves.Add(1)
+			}
+			return nil
+		}}
+		c.change(in)
+		must.Succeed(t, s.Shutdown(within(t)))
+		if saves.Load() != c.saves || !in.dir.Intact() {
+			t.Errorf("%s: %d saves, want %d; intact: %v", c.name, saves.Load(), c.saves, in.dir.Intact())
+		}
 	}
 }

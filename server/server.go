@@ -389,6 +389,8 @@ func (s *Server) shutdown(ctx context.Context) error {
 	defer s.flushSpans(ctx)
 	s.loop.CloseListeners()
 	if s.member != nil {
+		s.member.stopping.Store(true)
+		s.current.Load().saveBeforeHandover(ctx)
 		s.Broker().BeginHandover() // before the links return their messages
 	}
 	s.links.Stop()

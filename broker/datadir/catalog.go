@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/definitions"
 	"github.com/firemq/firemq/internal/vfs"
@@ -27,12 +29,13 @@ func (d *Dir) Save(ctx context.Context, s *broker.Snapshot) error {
 	defer d.saves.Add(1)
 	s.Directory = d.id
 	return vfs.WriteFileFrom(d.FS, d.path(catalogFile), func(catalog io.Writer) error {
-		sum := sha256.New()
+		sum, quick := sha256.New(), xxhash.New()
 		err := vfs.WriteFileFrom(d.FS, d.path(definitionsFile), func(w io.Writer) error {
-			return definitions.Encode(io.MultiWriter(untilDone{ctx}, w, catalog, sum), s)
+			return definitions.Encode(io.MultiWriter(untilDone{ctx}, w, catalog, sum, quick), s)
 		})
 		if err == nil {
-			_, err = fmt.Fprintf(catalog, trailerFormat, sum.Sum(nil))
+			d.saved = checksum{[sha256.Size]byte(sum.Sum(nil)), quick.Sum64()}
+			_, err = fmt.Fprintf(catalog, trailerFormat, d.saved.sha)
 		}
 		return err
 	})
@@ -44,41 +47,52 @@ type untilDone struct{ ctx context.Context }
 func (w untilDone) Write(p []byte) (int, error) { return len(p), w.ctx.Err() }
 
 // catalogDocument verifies a catalog and returns its document, or nil.
-func catalogDocument(p []byte) []byte {
+func catalogDocument(p []byte) ([]byte, checksum) {
 	n := len(p) - trailerBytes
-	if n <= 0 || string(p[n:]) != fmt.Sprintf(trailerFormat, sha256.Sum256(p[:n])) {
-		return nil
+	if n <= 0 {
+		return nil, checksum{}
 	}
-	return p[:n]
+	sum := checksumOf(p[:n])
+	if string(p[n:]) != fmt.Sprintf(trailerFormat, sum.sha) {
+		return nil, checksum{}
+	}
+	return p[:n], sum
 }
 
 // source is the outcome of comparing definitions.json with the catalog.
 type source struct {
 	snapshot  broker.Snapshot
-	current   bool // both files are the same
-	absent    bool // neither file has definitions
-	noCatalog bool // the catalog is missing
-	replaced  bool // definitions.json exists but is not used
+	sum       checksum // of the catalog's document
+	current   bool     // both files are the same
+	absent    bool     // neither file has definitions
+	noCatalog bool     // the catalog is missing
+	replaced  bool     // definitions.json exists but is not used
 	notices   []string
 }
 
 // load chooses the definitions to start with. With skipFile it disregards definitions.json.
 func (d *Dir) load(skipFile bool) (*source, error) {
+	decoded := d.Decoded
+	d.Decoded = nil
+	if decoded != nil && d.holds(decoded.sum) {
+		return &source{snapshot: decoded.Snapshot, sum: decoded.sum, current: true}, nil
+	}
 	document, fileErr := d.read(definitionsFile)
 	stored, catalogErr := d.read(catalogFile)
 	if err := errors.Join(fileErr, catalogErr); err != nil {
 		return nil, err
 	}
-	src := &source{noCatalog: stored == nil}
+	copied, sum := catalogDocument(stored)
+	src := &source{sum: sum, noCatalog: stored == nil}
 	notice := func(text string) { src.notices = append(src.notices, text) }
-	copied := catalogDocument(stored)
 	if copied == nil && stored != nil {
 		notice(catalogFile + " is damaged and is not used")
 	}
 	var catalog, file broker.Snapshot
 	var err error
 	if copied != nil {
-		if catalog, err = definitions.Decode(copied); err != nil {
+		catalog, err = decoded.decode(copied, sum)
+		if err != nil {
 			return nil, fmt.Errorf("read %s: %w", d.path(catalogFile), err)
 		}
 	}
@@ -95,7 +109,8 @@ func (d *Dir) load(skipFile bool) (*source, error) {
 		}
 		return src, nil
 	}
-	if file, err = definitions.Decode(document); err != nil {
+	file, err = decoded.decode(document, checksumOf(document))
+	if err != nil {
 		return nil, &InconsistentError{d.Path, fmt.Errorf("%s is damaged: %w", definitionsFile, err)}
 	}
 	own := file.Directory == catalog.Directory

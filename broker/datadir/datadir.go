@@ -44,13 +44,16 @@ const (
 type Dir struct {
 	FS   vfs.FS
 	Path string
+	// Decoded is optional. Open takes it over and sets the field to nil.
+	Decoded *Decoded
 
 	// Set by Open.
 	New     bool     // the directory had no definitions
 	Unsaved bool     // the files must be rewritten even if no definition changes
 	Notices []string // corrections to files; they name no vhost or queue
 
-	id string // tells this directory's definitions from those of another
+	id    string   // tells this directory's definitions from those of another
+	saved checksum // of the document that Open found or Save wrote
 
 	saves atomic.Uint64 // calls of Save
 
@@ -110,6 +113,10 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 		return nil, broker.Recovery{}, err
 	}
 	d.configure(&o, src, format)
+	d.saved = src.sum
+	// A save adds the directory's ID and the checksum of the queue IDs if the files lack them.
+	incomplete := o.Start.Directory == "" || o.Start.Unverified
+	src.snapshot = broker.Snapshot{} // the broker keeps OnReplayed, and with it src
 	accept := o.OnReplayed
 	o.OnReplayed = func(complete bool, damage []journal.Damage) error {
 		if src.absent && !complete {
@@ -147,7 +154,7 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 		src.notices = append(src.notices, definitionsFile+" is missing; it is rebuilt from the journal")
 	}
 	d.New, d.Notices = src.absent, src.notices
-	d.Unsaved = !src.current || len(rec.Notices) > 0
+	d.Unsaved = !src.current || incomplete || len(rec.Notices) > 0
 	for _, notice := range append(rec.Notices[:len(rec.Notices):len(rec.Notices)], src.notices...) {
 		log.Warn("data directory corrected", "directory", d.Path, "reason", notice)
 	}

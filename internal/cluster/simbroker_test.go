@@ -52,6 +52,8 @@ type brokerRun struct {
 	dir    *datadir.Dir
 	client *simClient
 	atomic bool // the broker started with a format in which transactions include streams
+
+	beforeOpen func(*datadir.Dir) // may be nil
 }
 
 // await runs f, which uses the broker, and serves the broker's commits meanwhile.
@@ -134,6 +136,9 @@ func (w *brokerRun) promote() error {
 	}
 	var recovery broker.Recovery
 	w.dir = &datadir.Dir{FS: files, Path: "/data"}
+	if w.beforeOpen != nil {
+		w.beforeOpen(w.dir)
+	}
 	err := w.await(func() (err error) {
 		w.broker, recovery, err = w.dir.Open(broker.Options{
 			Codecs: simCodecs, OnFatal: func(error) { l.cancel() },

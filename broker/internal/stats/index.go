@@ -17,7 +17,7 @@ type Index[V any] struct {
 func (x *Index[V]) Set(name string, v V) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.tree.Set(name, v)
+	x.tree.Load(name, v) // Set, but without a search for the ascending names of a recovery
 }
 
 // Delete removes an object if it exists.

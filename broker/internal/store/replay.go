@@ -60,6 +60,9 @@ func NewReplay(c Catalog) *Replay {
 	return r
 }
 
+// Reserve prepares for a number of queues. It must precede Track.
+func (r *Replay) Reserve(queues int) { r.backlogs = make(map[uint64]*Backlog, queues) }
+
 func (s *Store) replayOptions(r *Replay, replayed func(complete bool) error) journal.Options {
 	o := s.options
 	r.streams = s.streams
@@ -259,6 +262,9 @@ func (q *Backlog) addKey(s dedup.Saved) {
 
 // Keys returns the de-duplication keys, oldest first.
 func (q *Backlog) Keys() []dedup.Saved {
+	if len(q.keys) == 0 { // most queues; collecting would allocate
+		return nil
+	}
 	return slices.SortedFunc(maps.Values(q.keys), func(a, b dedup.Saved) int { return cmp.Compare(a.Seq, b.Seq) })
 }
 
