@@ -8,10 +8,10 @@ import (
 )
 
 const (
-	// The least work for which a worker is woken. A wake-up takes 5 to 10 µs of CPU time. Encoding is
+	// The usual work for which a worker is woken. A wake-up takes 5 to 10 µs of CPU time. Encoding is
 	// divided sooner, because all writes and the next pass wait for it.
-	minEncodeShare = 50 * time.Microsecond
-	minFlushShare  = 100 * time.Microsecond
+	encodeShareTime = 50 * time.Microsecond
+	flushShareTime  = 100 * time.Microsecond
 	// minItems keeps the work for one publisher and its consumer on one core, however long it takes.
 	minItems = 3
 )
@@ -29,12 +29,13 @@ func (c *cost) observe(items int, busy time.Duration) {
 }
 
 // shares returns the number of shares that so many items are worth, which can be 0.
-func (c *cost) shares(items int, minShare time.Duration) int {
+func (c *cost) shares(items int, shareTime time.Duration) int {
 	if procs.ForcedWorkers > 0 {
 		return items
 	}
 	if items < minItems {
 		return 0
 	}
-	return min(items, int(c.perItem.Load()*int64(items)/int64(minShare)))
+	work := time.Duration(c.perItem.Load()) * time.Duration(items)
+	return min(items, int(work.Round(shareTime)/shareTime))
 }

@@ -54,7 +54,7 @@ func NewWorkers[O Outbox](encode func(share, shares int)) *Workers[O] {
 
 // Shares returns the number of shares in which so many items should be encoded, which is at least 1.
 func (w *Workers[O]) Shares(items int) int {
-	worth := w.encodeCost.shares(items, minEncodeShare)
+	worth := w.encodeCost.shares(items, encodeShareTime)
 	if worth < 2 {
 		return 1
 	}
@@ -80,7 +80,7 @@ func (w *Workers[O]) Encode(shares, items int) {
 
 // Flush writes the outboxes, or leaves them to workers. The caller may reuse the list.
 func (w *Workers[O]) Flush(outboxes []O) {
-	shares, workers := w.flushCost.shares(len(outboxes), minFlushShare), 0
+	shares, workers := w.flushCost.shares(len(outboxes), flushShareTime), 0
 	if shares > 0 {
 		workers = procs.Workers()
 	}

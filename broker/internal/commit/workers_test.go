@@ -50,12 +50,12 @@ func TestSharesFollowCoresAndCost(t *testing.T) {
 		perItem      time.Duration
 		want         int
 	}{
-		{1, 1000, minEncodeShare, 1},
-		{2, 1000, minEncodeShare, 1},
-		{4, 1000, minEncodeShare, 3},
-		{16, 1000, minEncodeShare, 15},
-		{16, 55, minEncodeShare / 10, 5},
-		{16, 15, minEncodeShare / 10, 1},
+		{1, 1000, encodeShareTime, 1},
+		{2, 1000, encodeShareTime, 1},
+		{4, 1000, encodeShareTime, 3},
+		{16, 1000, encodeShareTime, 15},
+		{16, 50, encodeShareTime / 10, 5},
+		{16, 14, encodeShareTime / 10, 1},
 		{16, 4, time.Second, 4},
 		{16, 2, time.Second, 1},
 		{16, 0, time.Second, 1},
@@ -74,7 +74,7 @@ func TestSharesFollowCoresAndCost(t *testing.T) {
 func TestPreemptionDoesNotDivideCheapWork(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(16))
 	w := NewWorkers[flushFunc](nil)
-	w.encodeCost.perItem.Store(int64(minEncodeShare / 100))
+	w.encodeCost.perItem.Store(int64(encodeShareTime / 100))
 	w.encodeCost.observe(10, time.Second)
 	if got := w.Shares(10); got != 1 {
 		t.Errorf("%d shares", got)
@@ -84,7 +84,7 @@ func TestPreemptionDoesNotDivideCheapWork(t *testing.T) {
 func TestSlowWritesDoNotDelayThePass(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(6))
 	w := NewWorkers[flushFunc](nil)
-	w.flushCost.perItem.Store(int64(minFlushShare))
+	w.flushCost.perItem.Store(int64(flushShareTime))
 	var writes atomic.Int64
 	proceed := make(chan struct{})
 	write := func() {
