@@ -10,7 +10,7 @@
 #   bench/run.sh growth [CASE...]     each kind of object at its usual size and at ten times that
 #   bench/run.sh growth -publish      all growth cases; rewrites their table in BENCHMARKS.md
 #   bench/run.sh backlog [CASE...]    backlogs on a simulated cloud volume; needs root, or -dir DIR
-#   bench/run.sh backlog -publish     the default backlog cases; rewrites their table in BENCHMARKS.md
+#   bench/run.sh backlog -publish     the default or the named cases; rewrites their rows in BENCHMARKS.md
 #   bench/run.sh mixed [FLAG...]      ten minutes of mixed load per broker, on that volume
 #   bench/run.sh mixed -publish       the same; rewrites its table and its plot
 #   bench/run.sh tables               rewrites the documents from bench/results

@@ -159,7 +159,7 @@ func (s *settings) volumesFor(c backlogCase) *volumes {
 	if c.fanout {
 		stored *= 2 // the volume then holds a copy for each queue
 	}
-	return &volumes{userDir: s.userDir, size: int64(max(volumeMiB, volumeMiB/2+stored*5/2)) * mebibyte, throttled: true}
+	return &volumes{userDir: s.userDir, speed: s.volumeSpeed, size: int64(max(volumeMiB, volumeMiB/2+stored*5/2)) * mebibyte, throttled: true}
 }
 
 // runBacklogCase closes the volumes.

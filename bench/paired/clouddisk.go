@@ -3,11 +3,13 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"os"
 	"runtime"
+	"strconv"
 	"sync"
 	"syscall"
 	"time"
@@ -32,8 +34,9 @@ const (
 // cloudDisk is a FUSE file with the limits of a cloud volume.
 type cloudDisk struct {
 	fs.Inode
-	file *os.File
-	size int64
+	file  *os.File
+	speed int // bytes per second; 0: diskBytesPerSecond
+	size  int64
 
 	mu   sync.Mutex
 	free time.Time // guarded by mu; when all earlier requests will have been transferred
@@ -41,7 +44,11 @@ type cloudDisk struct {
 
 // serveDisk serves an image under its own name in dir, until dir is unmounted. It prints a line
 // when it is ready.
-func serveDisk(image, dir string, out io.Writer) error {
+func serveDisk(image, dir, speed string, out io.Writer) error {
+	mibPerSecond, err := strconv.Atoi(speed)
+	if err != nil {
+		return err
+	}
 	// Each request sleeps in a system call. Without spare Ps, the runtime would poll for such threads,
 	// and take that CPU time from the brokers.
 	runtime.GOMAXPROCS(2 * diskQueueDepth)
@@ -58,7 +65,7 @@ func serveDisk(image, dir string, out io.Writer) error {
 	server, err := fs.Mount(dir, root, &fs.Options{
 		MountOptions: fuse.MountOptions{DirectMount: true, MaxWrite: diskMaxRequest, MaxBackground: diskQueueDepth, ExtraCapabilities: fuse.CAP_ASYNC_DIO},
 		OnAdd: func(ctx context.Context) {
-			disk := &cloudDisk{file: file, size: info.Size()}
+			disk := &cloudDisk{file: file, size: info.Size(), speed: mibPerSecond * mebibyte}
 			root.AddChild(info.Name(), root.NewPersistentInode(ctx, disk, fs.StableAttr{}), false)
 		},
 	})
@@ -77,7 +84,8 @@ func (d *cloudDisk) admit(now time.Time, n int) time.Time {
 	if earliest := now.Add(-diskBurst); d.free.Before(earliest) {
 		d.free = earliest
 	}
-	d.free = d.free.Add(max(time.Second/diskRequestsPerSecond, time.Duration(n)*time.Second/diskBytesPerSecond))
+	speed := cmp.Or(d.speed, diskBytesPerSecond)
+	d.free = d.free.Add(max(time.Second/diskRequestsPerSecond, time.Duration(n)*time.Second/time.Duration(speed)))
 	if d.free.Before(now) {
 		return now.Add(diskLatency)
 	}

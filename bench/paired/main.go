@@ -40,9 +40,10 @@ type settings struct {
 	scale   float64
 	repeats int
 
-	userDir string // replaces the simulated volumes of the backlog cases
-	quiet   time.Duration
-	rate    float64 // of the mixed load before its steps; 0 selects the default
+	userDir     string // replaces the simulated volumes of the backlog cases
+	volumeSpeed int    // MiB/s; 0 selects the default
+	quiet       time.Duration
+	rate        float64 // of the mixed load before its steps; 0 selects the default
 
 	delays []float64 // ms that each proxy of a delayed cluster adds to a round trip
 }
@@ -76,8 +77,8 @@ func main() {
 }
 
 func run(ctx context.Context, args []string, out io.Writer) error {
-	if len(args) == 3 && args[0] == serveDiskMode {
-		return serveDisk(args[1], args[2], out)
+	if len(args) == 4 && args[0] == serveDiskMode {
+		return serveDisk(args[1], args[2], args[3], out)
 	}
 	s := &settings{builds: map[string][]string{}, out: out}
 	f := flag.NewFlagSet("paired", flag.ContinueOnError)
@@ -105,6 +106,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	f.Float64Var(&s.scale, "scale", 1, "`factor` for the sizes and the periods of growth cases, backlog cases and the mixed load, except -quiet")
 	backlog := f.Bool("backlog", false, "measure backlog cases instead of loads")
 	f.StringVar(&s.userDir, "dir", "", "run backlog cases or the mixed load in this `directory` instead of on simulated volumes, which need root")
+	f.IntVar(&s.volumeSpeed, "volume-speed", 0, fmt.Sprintf("`MiB/s` of a simulated volume (default %d); lower it if the cores limit a cluster", diskBytesPerSecond/mebibyte))
 	f.DurationVar(&s.quiet, "quiet", time.Minute, "time without traffic before a settled backlog is drained")
 	mixed := f.Bool("mixed", false, "measure the sustained mixed load")
 	f.Float64Var(&s.rate, "rate", 0, fmt.Sprintf("`messages` per second of the mixed load before its steps (default %d, or %d on a cluster)", singleNodeRate, clusterRate))
@@ -128,6 +130,9 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	}
 	if !(s.scale > 0) || s.repeats < 1 || !(s.rate >= 0) {
 		return errors.New("-scale, -rate and -repeats must be positive")
+	}
+	if s.volumeSpeed < 0 || s.volumeSpeed > 0 && (*publish || s.userDir != "") {
+		return errors.New("-volume-speed must be positive, and cannot be combined with -publish or -dir")
 	}
 	s.brokers = strings.Split(*brokers, ",")
 	switch {

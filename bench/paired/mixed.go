@@ -43,7 +43,7 @@ func (s *settings) measureMixed(ctx context.Context) (all mixedResults, err erro
 		if strings.Contains(name, "-cluster") {
 			size /= clusterSize
 		}
-		v := &volumes{userDir: s.userDir, size: int64(max(volumeMiB, size)) * mebibyte, throttled: true}
+		v := &volumes{userDir: s.userDir, speed: s.volumeSpeed, size: int64(max(volumeMiB, size)) * mebibyte, throttled: true}
 		_, err := s.runBacklogCase(ctx, backlogCase{workload: load, backlog: deadLettersMiB}, name, v)
 		fmt.Fprintln(s.out, samples.phases())
 		if ctx.Err() != nil {

@@ -164,9 +164,10 @@ func (s *settings) publishGrowth(ctx context.Context, names []string) error {
 		rewriteDocuments("."))
 }
 
+// publishBacklogs replaces the rows of the named cases, or the whole table.
 func (s *settings) publishBacklogs(ctx context.Context, names []string) error {
-	if s.userDir != "" || len(names) > 0 && !slices.Contains(names, allCases) {
-		return errors.New("-publish replaces the whole table for the simulated volume, so it takes no -dir and no case except all")
+	if s.userDir != "" {
+		return errors.New("-publish measures the simulated volume, so it takes no -dir")
 	}
 	all, err := s.measureBacklogs(ctx, names)
 	if err != nil {
@@ -177,6 +178,15 @@ func (s *settings) publishBacklogs(ctx context.Context, names []string) error {
 		return err
 	}
 	machine, _, _ = strings.Cut(machine, "\n") // the rest describes the machine's own disk
+	if len(names) > 0 && !slices.Contains(names, allCases) {
+		old, err := readBacklogs(filepath.Join(resultsDir, backlogFile))
+		if err != nil {
+			return err
+		}
+		all = append(slices.DeleteFunc(old, func(o backlogSample) bool { return slices.Contains(names, o.name) }), all...)
+		machine = fmt.Sprintf("%sA later run replaced `%s`.\n%s",
+			readText(filepath.Join(resultsDir, backlogMachineFile)), strings.Join(names, "`, `"), machine)
+	}
 	return errors.Join(
 		writeBacklogs(filepath.Join(resultsDir, backlogFile), all),
 		os.WriteFile(filepath.Join(resultsDir, backlogMachineFile), []byte(machine+"\n"), 0o644),

@@ -23,6 +23,7 @@ type volumes struct {
 	userDir   string // if set, the directories are created there and nothing is mounted
 	size      int64  // bytes of each volume
 	throttled bool
+	speed     int // MiB/s if throttled; 0: the default
 	undo      []func() error
 }
 
@@ -111,7 +112,7 @@ func (v *volumes) serve(image, dir string) error {
 	if err != nil {
 		return err
 	}
-	cmd := exec.Command(self, serveDiskMode, image, dir)
+	cmd := exec.Command(self, serveDiskMode, image, dir, fmt.Sprint(v.speed))
 	cmd.Stderr = os.Stderr
 	procgroup.Isolate(cmd)
 	out, err := cmd.StdoutPipe()
