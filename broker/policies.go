@@ -23,8 +23,11 @@ type effective struct {
 func (v *VHost) settingsOf(q *Queue) *effective { return v.resolve(q, q.ownSettings()) }
 
 func (v *VHost) resolve(q *Queue, own *policy.Settings) *effective {
-	g := v.governing(q.b, policy.Target(own.Type), q.name)
-	return &effective{Settings: q.b.compatibility().Resolve(own, g.Definition, g.User, g.Operator), Governing: g}
+	return newEffective(q.b, own, v.governing(q.b, policy.Target(own.Type), q.name))
+}
+
+func newEffective(b *Broker, own *policy.Settings, g Governing) *effective {
+	return &effective{Settings: b.compatibility().Resolve(own, g.Definition, g.User, g.Operator), Governing: g}
 }
 
 func (b *Broker) compatibility() policy.Compatibility {

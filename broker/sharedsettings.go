@@ -44,6 +44,6 @@ func (s *sharedSettings) resolve(v *VHost, q *Queue) *effective {
 		return last
 	}
 	s.own = q.own
-	s.resolved = &effective{Settings: q.b.compatibility().Resolve(q.own, g.Definition, g.User, g.Operator), Governing: g}
+	s.resolved = newEffective(q.b, q.own, g)
 	return s.resolved
 }

@@ -28,7 +28,7 @@ func (c *cost) observe(items int, busy time.Duration) {
 	c.perItem.Store(int64(average + (sample-average)/4))
 }
 
-// shares returns the number of shares that so many items are worth, which can be 0.
+// shares returns the number of shares that the items are worth, which can be 0.
 func (c *cost) shares(items int, shareTime time.Duration) int {
 	if procs.ForcedWorkers > 0 {
 		return items

@@ -52,7 +52,7 @@ func NewWorkers[O Outbox](encode func(share, shares int)) *Workers[O] {
 	return &Workers[O]{encode: encode, encoded: procs.NewEvent()}
 }
 
-// Shares returns the number of shares in which so many items should be encoded, which is at least 1.
+// Shares returns the number of shares in which the items should be encoded, which is at least 1.
 func (w *Workers[O]) Shares(items int) int {
 	worth := w.encodeCost.shares(items, encodeShareTime)
 	if worth < 2 {
