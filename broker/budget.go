@@ -19,6 +19,7 @@ func (c *pacedSession) Continue() {
 
 // costly counts a control operation.
 func (c *Conn) costly() {
+	c.requested = true
 	c.pace.CountOperation(func() int64 { return c.begin().mono })
 }
 

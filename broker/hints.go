@@ -34,7 +34,7 @@ func (c *Conn) reportHints() {
 	} else if len(t.waits) > 0 {
 		peer.SetGroup(t.waits[0].id)
 	}
-	if c.Kept() { // the client waits for a response
+	if c.requested || c.Kept() { // the client waits for a response
 		t.urgency = urgency.Urgent
 	}
 	t.changes.AckAge = peer.ReportUrgency(t.urgency)
@@ -48,7 +48,7 @@ func publishUrgency(q *Queue) urgency.Level {
 	return urgency.Urgent
 }
 
-// settleUrgency requires the queue's lock, and that s has not been carried out yet.
+// settleUrgency requires the queue's lock, and that s has not been applied yet.
 func settleUrgency(s *settling) urgency.Level {
 	c := s.Consumer
 	if s.Queue.backlogged {

@@ -27,6 +27,14 @@ func TestUrgencyOfATurn(t *testing.T) {
 		c.publish("", "unconsumed", "m")
 		ack(c)
 	}
+	get := func(c *client) {
+		ack(c)
+		c.get("unconsumed")
+	}
+	declare := func(c *client) {
+		ack(c)
+		c.declare(QueueDeclare{Name: "q", Passive: true})
+	}
 	for name, test := range map[string]struct {
 		prefetch uint16
 		global   bool
@@ -40,6 +48,8 @@ func TestUrgencyOfATurn(t *testing.T) {
 		"ack with a small prefetch":   {10, false, 1, ack, urgency.Urgent},
 		"ack with a channel's limit":  {10, true, 1, ack, urgency.Urgent},
 		"ack of a backlog":            {10, false, 20, ack, urgency.Backlogged},
+		"ack with a get":              {0, false, 1, get, urgency.Urgent},
+		"ack with a declaration":      {0, false, 1, declare, urgency.Urgent},
 		"requeue":                     {0, false, 1, requeue, urgency.Urgent},
 		"ack with a publish":          {0, false, 20, reply, urgency.Urgent},
 		"publish to a ready consumer": {0, false, 20, publish, urgency.Urgent},

@@ -173,6 +173,7 @@ func (p *readPattern) considerTrial(interval time.Duration) {
 	frequentAcks := float64(p.reads) >= minAckReads*intervals && time.Duration(p.reads)*ackInterval(interval) >= minReads*p.active
 	switch {
 	case float64(p.bytes) >= coalescedBytes*intervals || p.releasesMuch(p.size()):
+		// Its reads are large enough already.
 	case frequent && float64(p.allReads) >= minLoopReads*intervals:
 		p.trial = &trial{reason: busyLoop, before: p.readSample}
 	case frequent && p.mostlyBacklogged():
@@ -217,6 +218,7 @@ func (p *readPattern) reviewTrial(interval time.Duration) {
 	case (!useful || !harmless) && t.reviews == 0:
 		p.backOff(interval)
 	case review && t.reason == backloggedQueues && !p.mostlyBacklogged():
+		// The backlog has drained.
 	case useful && harmless && p.active < maxTrialTime*interval:
 		if review {
 			t.reviews++
