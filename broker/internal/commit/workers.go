@@ -19,7 +19,7 @@ type Outbox interface{ Flush() }
 // for its shares, so that passes stay in order. Flush does not, because an outbox keeps its own order.
 // The next commit therefore overlaps the writes, and a slow write does not delay it.
 //
-// Calls must not overlap. Goroutines start when they are first needed.
+// Calls must not overlap.
 type Workers[O Outbox] struct {
 	encode func(share, shares int) // immutable
 
@@ -52,13 +52,22 @@ func NewWorkers[O Outbox](encode func(share, shares int)) *Workers[O] {
 	return &Workers[O]{encode: encode, encoded: procs.NewEvent()}
 }
 
+// Start begins the goroutines. Without it, the caller does all work.
+func (w *Workers[O]) Start() {
+	for i := range procs.Workers() {
+		k := &worker[O]{share: i + 1, wake: procs.NewEvent()}
+		w.workers = append(w.workers, k)
+		w.running.Go(func() { w.work(k) })
+	}
+}
+
 // Shares returns the number of shares in which the items should be encoded, which is at least 1.
 func (w *Workers[O]) Shares(items int) int {
 	worth := w.encodeCost.shares(items, encodeShareTime)
 	if worth < 2 {
 		return 1
 	}
-	return min(worth, 1+procs.Workers())
+	return min(worth, 1+w.usable())
 }
 
 // Encode runs all shares and waits for them. The caller runs share 0.
@@ -67,7 +76,6 @@ func (w *Workers[O]) Encode(shares, items int) {
 		w.encode(0, 1) // without the cost of reading the clock
 		return
 	}
-	w.start(shares - 1)
 	w.shares = shares
 	w.left.Store(int64(shares))
 	w.busy.Store(0)
@@ -82,13 +90,12 @@ func (w *Workers[O]) Encode(shares, items int) {
 func (w *Workers[O]) Flush(outboxes []O) {
 	shares, workers := w.flushCost.shares(len(outboxes), flushShareTime), 0
 	if shares > 0 {
-		workers = procs.Workers()
+		workers = w.usable()
 	}
 	if workers == 0 {
 		w.flushHere(outboxes)
 		return
 	}
-	w.start(workers)
 	shares = min(shares, workers)
 	for share := range shares {
 		// The workers of the previous pass may still be busy, so they come last.
@@ -113,13 +120,8 @@ func (w *Workers[O]) Stop() {
 	w.running.Wait()
 }
 
-func (w *Workers[O]) start(workers int) {
-	for len(w.workers) < workers {
-		k := &worker[O]{share: len(w.workers) + 1, wake: procs.NewEvent()}
-		w.workers = append(w.workers, k)
-		w.running.Go(func() { w.work(k) })
-	}
-}
+// usable returns the number of workers that have a core. The process's CPU limit can fall.
+func (w *Workers[O]) usable() int { return min(len(w.workers), procs.Workers()) }
 
 func (w *Workers[O]) flushHere(outboxes []O) {
 	if len(outboxes) >= burstOutboxes {

@@ -16,16 +16,28 @@ type flushFunc func()
 
 func (f flushFunc) Flush() { f() }
 
+func startWorkers(t *testing.T, encode func(share, shares int)) *Workers[flushFunc] {
+	w := NewWorkers[flushFunc](encode)
+	w.Start()
+	t.Cleanup(w.Stop)
+	return w
+}
+
+func forceWorkers(t *testing.T, n int) {
+	procs.ForcedWorkers = n
+	t.Cleanup(func() { procs.ForcedWorkers = 0 })
+}
+
 func TestSharesRunOnceAndConcurrently(t *testing.T) {
+	forceWorkers(t, 23)
 	test := func(t *testing.T) {
 		var started sync.WaitGroup
 		var runs []int
-		w := NewWorkers[flushFunc](func(share, _ int) {
+		w := startWorkers(t, func(share, _ int) {
 			started.Done()
 			started.Wait() // blocks forever if two shares have the same goroutine
 			runs[share]++
 		})
-		defer w.Stop()
 		random := seeded.Rand(t)
 		for range 20 {
 			shares := 1 + random.IntN(24)
@@ -61,7 +73,7 @@ func TestSharesFollowCoresAndCost(t *testing.T) {
 		{16, 0, time.Second, 1},
 	} {
 		runtime.GOMAXPROCS(c.cores)
-		w := NewWorkers[flushFunc](nil)
+		w := startWorkers(t, nil)
 		for range 100 {
 			w.encodeCost.observe(10, 10*c.perItem)
 		}
@@ -73,7 +85,7 @@ func TestSharesFollowCoresAndCost(t *testing.T) {
 
 func TestPreemptionDoesNotDivideCheapWork(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(16))
-	w := NewWorkers[flushFunc](nil)
+	w := startWorkers(t, nil)
 	w.encodeCost.perItem.Store(int64(encodeShareTime / 100))
 	w.encodeCost.observe(10, time.Second)
 	if got := w.Shares(10); got != 1 {
@@ -83,7 +95,7 @@ func TestPreemptionDoesNotDivideCheapWork(t *testing.T) {
 
 func TestSlowWritesDoNotDelayThePass(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(6))
-	w := NewWorkers[flushFunc](nil)
+	w := startWorkers(t, nil)
 	w.flushCost.perItem.Store(int64(flushShareTime))
 	var writes atomic.Int64
 	proceed := make(chan struct{})
@@ -104,10 +116,8 @@ func TestSlowWritesDoNotDelayThePass(t *testing.T) {
 }
 
 func TestDividedPassDoesNotAllocate(t *testing.T) {
-	procs.ForcedWorkers = 7 // AllocsPerRun leaves one core
-	defer func() { procs.ForcedWorkers = 0 }()
-	w := NewWorkers[flushFunc](func(int, int) {})
-	defer w.Stop()
+	forceWorkers(t, 7) // AllocsPerRun leaves one core
+	w := startWorkers(t, func(int, int) {})
 	var writes sync.WaitGroup
 	outboxes := slices.Repeat([]flushFunc{writes.Done}, 14)
 	pass := func() {
