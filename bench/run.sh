@@ -8,7 +8,7 @@
 #   bench/run.sh cores [LOAD...]      the rate with 1, 2, 4 and more cores, up to those of the machine
 #   bench/run.sh serial [SECONDS]     the CPU share of each serial stage, with GOMAXPROCS=16 unless it is set
 #   bench/run.sh growth [CASE...]     each kind of object at its usual size and at ten times that
-#   bench/run.sh growth -publish      all growth cases; rewrites their table in BENCHMARKS.md
+#   bench/run.sh growth -publish      all or the named growth cases; rewrites their rows in BENCHMARKS.md
 #   bench/run.sh backlog [CASE...]    backlogs on a simulated cloud volume; needs root, or -dir DIR
 #   bench/run.sh backlog -publish     the default or the named cases; rewrites their rows in BENCHMARKS.md
 #   bench/run.sh mixed [FLAG...]      ten minutes of mixed load per broker, on that volume

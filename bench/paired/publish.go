@@ -146,17 +146,38 @@ func (r results) replace(table string, fresh results) results {
 	return append(r, fresh...)
 }
 
-func (s *settings) publishGrowth(ctx context.Context, names []string) error {
-	if len(names) > 0 {
-		return errors.New("-publish replaces the whole growth table, so it takes no cases")
+// replaceCases returns the fresh samples after the old ones of other cases.
+func replaceCases[S any](old, fresh []S, caseOf func(S) string) []S {
+	measured := map[string]bool{}
+	for _, s := range fresh {
+		measured[caseOf(s)] = true
 	}
-	all, err := s.measureGrowth(ctx, nil)
+	return append(slices.DeleteFunc(old, func(s S) bool { return measured[caseOf(s)] }), fresh...)
+}
+
+// withEarlierRuns adds the description of a run of some cases to that of the table's other rows.
+func withEarlierRuns(file string, cases []string, machine string) string {
+	earlier := readText(filepath.Join(resultsDir, file))
+	return fmt.Sprintf("%s\nThe cases `%s` are from a later run.\n%s", earlier, strings.Join(cases, "`, `"), machine)
+}
+
+// publishGrowth replaces the rows of the named cases, or the whole table.
+func (s *settings) publishGrowth(ctx context.Context, names []string) error {
+	all, err := s.measureGrowth(ctx, names)
 	if err != nil {
 		return err
 	}
 	machine, err := describeMachine(fmt.Sprintf("in up to %d repetitions", s.repeats))
 	if err != nil {
 		return err
+	}
+	if len(names) > 0 {
+		old, err := readGrowth(filepath.Join(resultsDir, growthFile))
+		if err != nil {
+			return err
+		}
+		all = replaceCases(old, all, func(s growthSample) string { return s.operation })
+		machine = withEarlierRuns(growthMachineFile, names, machine)
 	}
 	return errors.Join(
 		writeGrowth(filepath.Join(resultsDir, growthFile), all),
@@ -183,9 +204,8 @@ func (s *settings) publishBacklogs(ctx context.Context, names []string) error {
 		if err != nil {
 			return err
 		}
-		all = append(slices.DeleteFunc(old, func(o backlogSample) bool { return slices.Contains(names, o.name) }), all...)
-		machine = fmt.Sprintf("%sA later run replaced `%s`.\n%s",
-			readText(filepath.Join(resultsDir, backlogMachineFile)), strings.Join(names, "`, `"), machine)
+		all = replaceCases(old, all, func(s backlogSample) string { return s.name })
+		machine = withEarlierRuns(backlogMachineFile, names, machine)
 	}
 	return errors.Join(
 		writeBacklogs(filepath.Join(resultsDir, backlogFile), all),

@@ -36,6 +36,13 @@ func TestReplaceKeepsOtherTables(t *testing.T) {
 	}
 }
 
+func TestReplaceCasesKeepsOtherCases(t *testing.T) {
+	got := replaceCases([]string{"a1", "b1", "a2"}, []string{"a3", "c1"}, func(s string) string { return s[:1] })
+	if want := []string{"b1", "a3", "c1"}; !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
 func TestOnlyMeasuredPeersHaveColumns(t *testing.T) {
 	for _, load := range []string{"window-1", "paho-qos0"} {
 		r := slices.Concat(twoRounds("window-1", 1, "firemq", "rabbitmq"), twoRounds(load, 2, "lavinmq"))

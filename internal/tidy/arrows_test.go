@@ -298,7 +298,7 @@ var testArrows = map[string][]string{
 	"broker/auth":                       {"internal/scramtest"},
 	"test/kafka":                        {"internal/frames/kafka/kafkatest", "internal/scramtest", "internal/cluster/status", "mgmt/api"},
 
-	"test/qualify":         {"internal/bucket/buckettest", "mgmt/api", "internal/cluster/status", "sdk/go"},
+	"test/qualify":         {"internal/bucket/buckettest", "mgmt/api", "internal/cluster/status", "internal/procs", "sdk/go"},
 	"test/federationbench": {"frames/amqp", "internal/rawamqp"},
 
 	"internal/points": { // the simulation runs brokers
