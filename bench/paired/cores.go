@@ -45,7 +45,8 @@ func (s *settings) measureCores(ctx context.Context) error {
 			return err
 		}
 	}
-	fmt.Fprintln(s.out, "\nshared: no core remains for the clients, so they take CPU time from the broker.")
+	fmt.Fprintln(s.out, "\nspeed-up: the geometric mean of each round's rate relative to one core, ± two standard errors.")
+	fmt.Fprintln(s.out, "shared: no core remains for the clients, so they take CPU time from the broker.")
 	return nil
 }
 

@@ -51,6 +51,7 @@ type settings struct {
 const usage = `Usage: bench/run.sh [flags] [load or group ...]
        bench/run.sh -publish [flags] [table ...]
        bench/run.sh cores [flags] [load or group ...]
+       bench/run.sh serial [seconds per load]
        bench/run.sh growth [flags] [case or fixture ...]
        bench/run.sh backlog [flags] [case ...]
        bench/run.sh mixed [flags]

@@ -28,9 +28,9 @@ var stages = []struct {
 	{"journal: copy and checksum outside its lock", false, "journal.(*Journal).UnlockAndFill"},
 	// An upper bound, because the function also does some work outside the lock.
 	{"journal: append under its lock", true, "store.(*Store).Append"},
-	// No other share has more connections than the first.
-	{"pass: partitioning and the first share", true, "]).pass"},
-	{"pass: workers", false, "commit.(*Workers["},
+	// This includes the first share, and no worker's share has more connections.
+	{"deliveries and confirms: the journal writer's part", true, "]).pass"},
+	{"deliveries and confirms: workers", false, "commit.(*Workers["},
 	{"event loops", false, "gnet/v2.(*eventloop).run"},
 	{"background goroutines together", true, "github.com/firemq/"},
 }
@@ -72,13 +72,16 @@ func (s subject) serialShares(w io.Writer) error {
 			return fmt.Errorf("profile %s: only %v of CPU time was sampled; raise -seconds", load.name, total)
 		}
 		fmt.Fprintf(w, "%s: GOMAXPROCS=%d, %.0f messages per second, %v of CPU time\n", load.name, runtime.GOMAXPROCS(0), report.ConsumeRate, total)
+		largest := 0.0
 		for i, stage := range stages {
 			kind := "parallel"
 			if stage.serial {
 				kind = "serial"
+				largest = max(largest, shares[i])
 			}
 			fmt.Fprintf(w, "  %5.1f%%  %-8s  %s\n", 100*shares[i], kind, stage.name)
 		}
+		fmt.Fprintf(w, "  The largest serial stage would limit this load to about %.0f busy cores.\n", 1/largest)
 	}
 	return nil
 }
