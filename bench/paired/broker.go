@@ -67,8 +67,7 @@ type broker struct {
 	oldTopic string // deleted when the next load creates its topic
 	warmups  int    // unrecorded turns of each load, beyond the first
 
-	proxy    *exec.Cmd        // between the nodes of a delayed cluster; its CPU time does not count
-	perfTest *perfTestProcess // kept between the turns of that load
+	proxy *exec.Cmd // between the nodes of a delayed cluster; its CPU time does not count
 }
 
 func (s *settings) start(ctx context.Context, name string) (*broker, error) {
@@ -221,13 +220,7 @@ func (b *broker) awaitPorts(ctx context.Context, list ...port) error {
 	})
 }
 
-func (b *broker) endLoad() {
-	b.topic = ""
-	if b.perfTest != nil {
-		b.perfTest.stop()
-		b.perfTest = nil
-	}
-}
+func (b *broker) endLoad() { b.topic = "" }
 
 // detachLeader hands the leader of a FireMQ cluster to the caller, and directs clients to another node.
 func (b *broker) detachLeader() *exec.Cmd {

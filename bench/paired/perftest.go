@@ -5,7 +5,6 @@ package main
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -17,14 +16,14 @@ import (
 	"github.com/firemq/firemq/internal/procgroup"
 )
 
-// perfTestProcess is RabbitMQ's load generator. The JVM needs seconds to compile its hot paths, so
-// each broker keeps one, which is suspended between its turns.
+// perfTestProcess is RabbitMQ's load generator.
 type perfTestProcess struct {
 	cmd   *exec.Cmd
 	lines *bufio.Scanner
 	pair  *pair // deletes the queue
 }
 
+// perfTestWarmup lets the JVM compile its hot paths.
 const perfTestWarmup = 3 * time.Second
 
 var perfTestLine = regexp.MustCompile(`time:? ([\d.]+) ?s,.* received: ([\d.]+) msg/s.* consumer latency: \d+/(\d+)/\d+/\d+/(\d+)`)
@@ -52,18 +51,16 @@ func parsePerfTest(line string) (s perfTestSample, ok bool) {
 }
 
 // perfTest measures from one of PerfTest's samples to the next, so its turns last one second.
-func perfTest(ctx context.Context, t *turn) (err error) {
-	b, settle := t.broker, t.warmup
-	if b.perfTest == nil {
-		if b.perfTest, err = startPerfTest(ctx, t); err != nil {
-			return err
-		}
-		settle = max(settle, perfTestWarmup)
-	}
-	p := b.perfTest
-	if err := procgroup.Suspend(p.cmd, false); err != nil {
+//
+// Each turn has a new process. Deliveries to a suspended one make TCP back off, and the consumer then
+// receives nothing for seconds of the next turn.
+func perfTest(ctx context.Context, t *turn) error {
+	p, err := startPerfTest(ctx, t)
+	if err != nil {
 		return err
 	}
+	defer p.stop()
+	settle := max(t.warmup, perfTestWarmup)
 	var first perfTestSample
 	for until := time.Now().Add(settle); err == nil && time.Now().Before(until); {
 		first, err = p.next()
@@ -75,7 +72,7 @@ func perfTest(ctx context.Context, t *turn) (err error) {
 	last, err := p.next()
 	t.end()
 	t.messages, t.p50, t.p99 = last.rate*(last.elapsed-first.elapsed), last.p50, last.p99
-	return errors.Join(err, procgroup.Suspend(p.cmd, true))
+	return err
 }
 
 func startPerfTest(ctx context.Context, t *turn) (*perfTestProcess, error) {
