@@ -11,11 +11,3 @@ func isolate(attr *syscall.SysProcAttr) { attr.Setpgid = true }
 
 // Signal sends sig to every process in the group that cmd leads.
 func Signal(cmd *exec.Cmd, sig syscall.Signal) error { return syscall.Kill(-cmd.Process.Pid, sig) }
-
-// Suspend stops or resumes every process in the group that cmd leads.
-func Suspend(cmd *exec.Cmd, on bool) error {
-	if on {
-		return Signal(cmd, syscall.SIGSTOP)
-	}
-	return Signal(cmd, syscall.SIGCONT)
-}

@@ -1,7 +1,6 @@
 package procgroup
 
 import (
-	"errors"
 	"os/exec"
 	"syscall"
 )
@@ -10,6 +9,3 @@ func isolate(attr *syscall.SysProcAttr) { attr.CreationFlags |= syscall.CREATE_N
 
 // Signal sends sig to the group's leader only. Windows supports no signal other than SIGKILL.
 func Signal(cmd *exec.Cmd, sig syscall.Signal) error { return cmd.Process.Signal(sig) }
-
-// Suspend is not supported on Windows.
-func Suspend(*exec.Cmd, bool) error { return errors.ErrUnsupported }
