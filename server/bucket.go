@@ -4,19 +4,25 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"path/filepath"
 	"time"
 
+	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/bucket"
 	"github.com/firemq/firemq/internal/cluster"
+	"github.com/firemq/firemq/internal/offload"
 	"github.com/firemq/firemq/internal/points"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
 const (
 	// lowDiskMargin is the free space above the disk alarm that uploads need to keep their pins for long.
+	// Below it, streams offload their segments early.
 	lowDiskMargin = 1 << 30
+	// cacheShare limits the cache for cold reads to this part of the memory limit.
+	cacheShare = 16
 	// finalPointTimeout bounds the wait for the last restore point of a standalone broker.
 	finalPointTimeout = 3 * time.Second
 )
@@ -54,7 +60,33 @@ func (c *continuousBackup) start(in *instance, now func() time.Time) {
 		FS: in.dir.FS, OwnerFile: filepath.Join(in.dir.Path, backup.OwnerFile),
 		Interval: c.interval, Keep: c.keep, NoSync: c.s.opt.NoSync,
 		DiskLow: c.diskLow, Now: now, Log: c.s.part("bucket"),
+		Offloading: points.Offloading{Tier: in.dir.Tier, Segments: broker.StoredFiles(in.broker).Streams(), Shortage: c.diskShortage},
 	}))
+}
+
+// coldReads returns the settings with which an instance reads offloaded segments. c may be nil.
+func (c *continuousBackup) coldReads(log *slog.Logger) offload.Options {
+	if c == nil {
+		return offload.Options{Log: log}
+	}
+	return offload.Options{Store: c.client, URL: c.s.opt.Bucket.URL, CacheBytes: c.cacheBytes, Log: log}
+}
+
+func (c *continuousBackup) cacheBytes() int64 {
+	size := cmp.Or(c.s.opt.Bucket.Cache, offload.DefaultCacheBytes)
+	if limit := c.s.Resources().MemoryLimit; limit > 0 {
+		return min(size, limit/cacheShare)
+	}
+	return size
+}
+
+// diskShortage considers the fullest node of a cluster, because that one blocks publishers.
+func (c *continuousBackup) diskShortage() int64 {
+	r := c.s.Resources()
+	if r.InodeAlarm {
+		return lowDiskMargin
+	}
+	return max(r.DiskFreeLimit+lowDiskMargin-c.s.diskSpace(), 0)
 }
 
 func (c *continuousBackup) diskLow() bool {

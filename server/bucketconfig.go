@@ -24,6 +24,7 @@ type BucketOptions struct {
 
 	Interval time.Duration // between restore points; 0: 10 seconds
 	Keep     time.Duration // how far back a restore can go; 0: 24 hours
+	Cache    int64         // bytes of memory for reading offloaded streams; 0: 64 MiB
 }
 
 // Store returns the settings of the object store's client.

@@ -58,6 +58,8 @@ func (s *Server) openInstance(dir *datadir.Dir, o broker.Options) (*instance, er
 	if o.OnChange = in.saver.changed; dir == nil {
 		datadir.AddDefaultVHost(&o.Start)
 		open = broker.Open
+	} else {
+		dir.Bucket = s.bucket.coldReads(s.part("bucket"))
 	}
 	b, rec, err := open(o)
 	if err != nil {

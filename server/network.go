@@ -12,6 +12,7 @@ import (
 	"github.com/firemq/firemq/internal/admission"
 	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/internal/flow"
+	"github.com/firemq/firemq/internal/offload"
 	"github.com/firemq/firemq/internal/points"
 	"github.com/firemq/firemq/internal/procs"
 	"github.com/firemq/firemq/loop"
@@ -98,7 +99,7 @@ func (s *Server) startLoops() error {
 		s.sockets = s.sockets.reserve(cluster.MaxOpenFiles) // forwarded clients share one connection
 	}
 	if s.bucket != nil {
-		s.sockets = s.sockets.reserve(points.MaxOpenFiles)
+		s.sockets = s.sockets.reserve(points.MaxOpenFiles + offload.MaxRequests)
 	}
 	// A backend whose connections are all in use must leave room for the logins of other users.
 	maxBusy := admission.DefaultMaxBusy

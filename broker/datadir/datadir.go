@@ -23,6 +23,7 @@ import (
 	"github.com/firemq/firemq/broker/definitions"
 	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/dataformat"
+	"github.com/firemq/firemq/internal/offload"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
 )
@@ -46,8 +47,11 @@ type Dir struct {
 	Path string
 	// Decoded is optional. Open takes it over and sets the field to nil.
 	Decoded *Decoded
+	// Bucket has the offloaded stream segments. Its type is internal to FireMQ, like that of Tier.
+	Bucket offload.Options
 
 	// Set by Open.
+	Tier    *offload.Tier
 	New     bool     // the directory had no definitions
 	Unsaved bool     // the files must be rewritten even if no definition changes
 	Notices []string // corrections to files; they name no vhost or queue
@@ -112,7 +116,9 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 	if err != nil {
 		return nil, broker.Recovery{}, err
 	}
-	d.configure(&o, src, format)
+	if err := d.configure(&o, src, format); err != nil {
+		return nil, broker.Recovery{}, err
+	}
 	d.saved = src.sum
 	// A save adds the directory's ID and the checksum of the queue IDs if the files lack them.
 	incomplete := o.Start.Directory == "" || o.Start.Unverified
@@ -153,6 +159,9 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 	if src.absent && rec.Queues > 0 {
 		src.notices = append(src.notices, definitionsFile+" is missing; it is rebuilt from the journal")
 	}
+	if err := d.Tier.Status().BucketError; err != nil {
+		log.Error("consumers of offloaded messages wait", "error", err)
+	}
 	d.New, d.Notices = src.absent, src.notices
 	d.Unsaved = !src.current || incomplete || len(rec.Notices) > 0
 	for _, notice := range append(rec.Notices[:len(rec.Notices):len(rec.Notices)], src.notices...) {
@@ -164,7 +173,7 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 	return b, rec, nil
 }
 
-func (d *Dir) configure(o *broker.Options, src *source, format int) {
+func (d *Dir) configure(o *broker.Options, src *source, format int) error {
 	d.format = format
 	// A later format needs no call from the broker: Open and backups raise it, and the cluster version
 	// keeps older releases out in between.
@@ -178,6 +187,7 @@ func (d *Dir) configure(o *broker.Options, src *source, format int) {
 	AddDefaultVHost(&o.Start)
 	d.id = cmp.Or(o.Start.Directory, rand.Text())
 	o.Login.SaltKey = d.id // random, lasting and never shown to clients
+	return d.openTier(o, format)
 }
 
 // AddDefaultVHost adds RabbitMQ's default vhost to definitions that have no vhost.
@@ -193,11 +203,11 @@ func AddDefaultVHost(s *broker.Snapshot) {
 func (d *Dir) UpgradeFormat() error {
 	d.upgrading.Lock()
 	defer d.upgrading.Unlock()
-	format := min(definitions.Format, vfs.ReadableFormat(d.FS))
+	format := min(d.wantedFormat(), vfs.ReadableFormat(d.FS))
 	if d.format >= format {
 		return nil
 	}
-	if err := definitions.WriteFormat(d.FS, d.path(nodeFile)); err != nil {
+	if err := definitions.SetFormat(d.FS, d.path(nodeFile), format); err != nil {
 		return err
 	}
 	d.format = format

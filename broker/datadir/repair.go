@@ -42,7 +42,9 @@ func (d *Dir) inspect(o broker.Options, skipFile bool) (r Report, src *source, e
 	if src, err = d.load(skipFile); err != nil {
 		return r, nil, err
 	}
-	d.configure(&o, src, format)
+	if err := d.configure(&o, src, format); err != nil {
+		return r, nil, err
+	}
 	if r.Inspection, err = broker.Inspect(o); errors.Is(err, broker.ErrDefinitions) {
 		err = &InconsistentError{d.Path, err}
 	}

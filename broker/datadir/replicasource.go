@@ -1,11 +1,14 @@
 package datadir
 
 import (
+	"context"
 	"io"
 	"path"
 
+	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/cluster/replica"
+	"github.com/firemq/firemq/internal/offload"
 )
 
 // replicaCapture is the backup.Capture of a cluster's leader. The files at any index of the log are
@@ -26,7 +29,8 @@ func (s *backupSource) captureReplica(fsys *replica.FS) (backup.Capture, error) 
 			c.store.Unpin(stored.ID)
 			continue
 		}
-		f := backup.File{Name: stored.Name, Size: stored.Length(), Segment: path.Ext(stored.Name) == ".seg"}
+		ext := path.Ext(stored.Name)
+		f := backup.File{Name: stored.Name, Size: stored.Length(), Segment: ext == ".seg" || ext == offload.LogSuffix}
 		if !f.Segment {
 			f.Version = stored.ID
 		}
@@ -34,6 +38,10 @@ func (s *backupSource) captureReplica(fsys *replica.FS) (backup.Capture, error) 
 		c.add(f, func() { c.store.Unpin(stored.ID) })
 	}
 	return c, nil
+}
+
+func (c *replicaCapture) AwaitCommit(ctx context.Context) error {
+	return broker.StoredFiles(c.broker).AwaitCommit(ctx)
 }
 
 func (c *replicaCapture) Read(f backup.File, from, to int64, w io.Writer) error {

@@ -8,15 +8,21 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/cluster/replica"
-	"github.com/firemq/firemq/internal/vfs"
+	"github.com/firemq/firemq/internal/offload"
 )
 
 // listing is the directory of a running broker as a crash at one moment would leave it.
 type listing struct {
 	dir      *Dir
 	files    []backup.File
-	opened   map[string]vfs.File // the files that are replaced whole
+	opened   map[string]openFile // the files that are replaced whole
 	unpinAll func()              // until it is called, the broker removes no segment
+	index    offload.Head
+}
+
+type openFile interface {
+	io.ReaderAt
+	io.Closer
 }
 
 // list must not overlap with Save.
@@ -26,7 +32,7 @@ type listing struct {
 func (d *Dir) list(b *broker.Broker) (*listing, error) {
 	streams, unpinStreams := b.PinStreams() // first, because it can wait for a long removal
 	segments, unpin := b.PinJournal()
-	l := &listing{dir: d, opened: map[string]vfs.File{}}
+	l := &listing{dir: d, opened: map[string]openFile{}}
 	l.unpinAll = func() {
 		unpin()
 		unpinStreams()
@@ -47,6 +53,7 @@ func (d *Dir) list(b *broker.Broker) (*listing, error) {
 		}
 		l.files = append(l.files, backup.File{Name: name, Size: size})
 	}
+	l.addIndex()
 	for _, f := range segments() {
 		l.files = append(l.files, backup.File{Name: journalDir + "/" + f.Name, Size: f.Size, Segment: true})
 	}

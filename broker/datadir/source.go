@@ -14,6 +14,7 @@ import (
 	"github.com/firemq/firemq/broker/internal/stream"
 	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/cluster/replica"
+	"github.com/firemq/firemq/internal/offload"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
 )
@@ -31,7 +32,8 @@ type backupSource struct {
 }
 
 func (s *backupSource) Revision() uint64 {
-	return broker.StoredFiles(s.broker).Committed() + s.dir.saves.Load()
+	_, offloads := s.dir.Tier.Index.Head()
+	return broker.StoredFiles(s.broker).Committed() + s.dir.saves.Load() + offloads
 }
 
 func (s *backupSource) Capture() (backup.Capture, error) {
@@ -67,8 +69,8 @@ func (s *backupSource) Capture() (backup.Capture, error) {
 	return c, nil
 }
 
-// version changes when a file is replaced. A checkpoint and the catalog end with their checksum, and
-// node.json is short.
+// version changes when a file is replaced. A checkpoint, the catalog and the head of the index end with
+// a checksum, and node.json is short.
 func (s *backupSource) version(f backup.File, content io.ReaderAt) (uint64, error) {
 	if f.Name == definitionsFile {
 		return s.dir.saves.Load(), nil
@@ -113,15 +115,15 @@ func (p *pinned) Release() {
 	}
 }
 
-func (p *pinned) AwaitCommit(ctx context.Context) error {
-	return broker.StoredFiles(p.broker).AwaitCommit(ctx)
-}
-
 // localCapture is the backup.Capture of a standalone broker.
 type localCapture struct {
 	*pinned
 	listing *listing
 }
+
+// AwaitCommit returns at once, because a listing has only committed bytes. Offloading can therefore
+// free the disk while the journal waits for space.
+func (c *localCapture) AwaitCommit(context.Context) error { return nil }
 
 // with is listing.with for a file that may no longer be pinned. The journal renames a segment before
 // it overwrites it, so the bytes are valid if the name still exists afterwards.
@@ -146,6 +148,9 @@ func (c *localCapture) Check(f backup.File, after backup.Mark, pace io.Writer) (
 	mark := backup.Mark{Size: f.Size}
 	if !f.Segment {
 		return mark, nil
+	}
+	if path.Ext(f.Name) == offload.LogSuffix {
+		return c.checkIndex(f, after)
 	}
 	intactUpTo := stream.IntactUpTo
 	if path.Dir(f.Name) == journalDir {

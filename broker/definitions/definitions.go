@@ -302,8 +302,8 @@ func ReadFormat(fsys vfs.FS, path string) (int, error) {
 	if n.Format == dataformat.ClusterNode || n.Format == dataformat.LegacyClusterNode {
 		return 0, errors.New("the data directory belongs to a cluster node; start it with its cluster settings")
 	}
-	if n.Format > Format {
-		return 0, fmt.Errorf("the data directory has format %d and this version reads up to %d: start the newer version that wrote it", n.Format, Format)
+	if n.Format > dataformat.Newest {
+		return 0, fmt.Errorf("the data directory has format %d and this version reads up to %d: start the newer version that wrote it", n.Format, dataformat.Newest)
 	}
 	return n.Format, nil
 }
@@ -311,7 +311,12 @@ func ReadFormat(fsys vfs.FS, path string) (int, error) {
 // WriteFormat records the current format in node.json, after which older releases refuse the
 // directory.
 func WriteFormat(fsys vfs.FS, path string) error {
-	format := min(Format, vfs.ReadableFormat(fsys))
+	stored, _ := ReadFormat(fsys, path) // an unreadable file is replaced
+	return SetFormat(fsys, path, max(stored, min(Format, vfs.ReadableFormat(fsys))))
+}
+
+// SetFormat is WriteFormat for a given format.
+func SetFormat(fsys vfs.FS, path string, format int) error {
 	content := fmt.Appendf(nil, "{\"format\":%2d}\n", format) // of the same length for all formats
 	err := vfs.WriteFile(fsys, path, content)
 	if !vfs.Full(err) {

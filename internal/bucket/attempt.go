@@ -35,21 +35,21 @@ func (c *Client) attempt(ctx context.Context, try func(*attempt) error) error {
 }
 
 func (a *attempt) run(request func() error) error {
-	if err := a.start(request); err != nil {
+	if err := a.start(a.client.slots, request); err != nil {
 		return err
 	}
 	return a.wait(stallTimeout)
 }
 
 // start runs request on a new goroutine. It waits for a slot as long as other attempts advance.
-func (a *attempt) start(request func() error) error {
+func (a *attempt) start(slots chan struct{}, request func() error) error {
 	for {
 		progress := a.client.progress.Load()
 		select {
-		case a.client.slots <- struct{}{}:
+		case slots <- struct{}{}:
 			go func() {
 				a.end(cmp.Or(request(), errFinished))
-				<-a.client.slots
+				<-slots
 			}()
 			return nil
 		case <-a.ctx.Done():

@@ -4,8 +4,9 @@ package bucket
 import (
 	"context"
 	"crypto/md5"
-	"errors"
 	"io"
+
+	"github.com/firemq/firemq/internal/bucket/ranged"
 )
 
 // Store is the objects below one prefix. Keys are slash-separated and relative to that prefix.
@@ -14,11 +15,9 @@ import (
 // store hangs, and no callback runs after they have returned. An error of a callback ends the call,
 // and errors.Is finds it in the result. A failed Put or Delete can still take effect later.
 type Store interface {
+	ranged.Getter
 	// Put creates an object, which appears complete or not at all.
 	Put(ctx context.Context, key string, body Body) error
-	// Get passes length bytes from offset on to read. A repeated request calls read again from the
-	// start. A response that ends early is an error of the reader, and never io.EOF.
-	Get(ctx context.Context, key string, offset, length int64, read func(io.Reader) error) error
 	// List visits each object directly in dir, such as "points/", once and in any order. It omits the
 	// keys up to and including after. It returns nil only if the listing is complete.
 	List(ctx context.Context, dir, after string, visit func(Object) error) error
@@ -52,8 +51,8 @@ func Bytes(content []byte) Body {
 
 var (
 	// ErrNotFound reports an object that is missing or archived. A missing bucket is another error.
-	ErrNotFound = errors.New("the object is missing or archived")
+	ErrNotFound = ranged.ErrNotFound
 	// ErrCorrupt reports an object that is shorter than the requested range. The callback of Get also
 	// returns it for wrong content, which makes a client repeat the request.
-	ErrCorrupt = errors.New("the object is damaged")
+	ErrCorrupt = ranged.ErrCorrupt
 )

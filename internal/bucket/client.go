@@ -12,10 +12,12 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/firemq/firemq/internal/bucket/ranged"
 )
 
 const (
-	maxRequests  = 10 // at once; further calls wait
+	maxRequests  = 10 // at once, besides downloads; further calls wait
 	maxAttempts  = 5
 	maxCostly    = 3 // attempts of one call that may time out or download wrong content
 	stallTimeout = 10 * time.Second
@@ -32,9 +34,10 @@ const (
 type Client struct {
 	url     string
 	backend backend
-	slots   chan struct{}
 	closed  context.Context
 	close   context.CancelFunc
+
+	slots, downloadSlots chan struct{}
 
 	progress atomic.Int64 // changes whenever any attempt advances
 
@@ -77,7 +80,9 @@ func Open(c Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	client := &Client{url: strings.TrimSuffix(c.URL, "/"), slots: make(chan struct{}, maxRequests)}
+	client := &Client{
+		url: strings.TrimSuffix(c.URL, "/"), slots: make(chan struct{}, maxRequests), downloadSlots: make(chan struct{}, ranged.MaxDownloads),
+	}
 	if at.directory != "" {
 		client.backend = &directory{root: at.directory}
 	} else {
@@ -98,7 +103,7 @@ func (c *Client) Put(ctx context.Context, key string, body Body) error {
 		}
 		r, w := a.pipe()
 		begin := time.Now()
-		err := a.start(func() error {
+		err := a.start(c.slots, func() error {
 			// An empty object has no last byte to withhold, so its request awaits the pipe's end.
 			content := bufio.NewReader(r)
 			if _, err := content.Peek(1); err != nil && err != io.EOF {
@@ -133,7 +138,7 @@ func (c *Client) Get(ctx context.Context, key string, offset, length int64, read
 			return fmt.Errorf("invalid range of %d bytes at offset %d", length, offset)
 		}
 		r, w := a.pipe()
-		err := a.start(func() error {
+		err := a.start(c.downloadSlots, func() error {
 			content, err := c.backend.get(a, key, offset, length)
 			if err != nil {
 				return err

@@ -21,6 +21,7 @@ import (
 	"github.com/minio/minio-go/v7/pkg/encrypt"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 
+	"github.com/firemq/firemq/internal/bucket/ranged"
 	"github.com/firemq/firemq/internal/pemfile"
 )
 
@@ -77,8 +78,8 @@ func openS3(c Config, at location) (*s3, error) {
 		TLSClientConfig:       &tls.Config{RootCAs: roots},
 		TLSHandshakeTimeout:   stallTimeout + time.Second,
 		ExpectContinueTimeout: time.Second,
-		MaxConnsPerHost:       maxRequests,
-		MaxIdleConnsPerHost:   maxRequests,
+		MaxConnsPerHost:       maxRequests + ranged.MaxDownloads,
+		MaxIdleConnsPerHost:   maxRequests + ranged.MaxDownloads,
 		IdleConnTimeout:       15 * time.Second,
 		DisableCompression:    true,
 	}

@@ -61,7 +61,7 @@ func readFormat(dir string) (int, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return 0, fmt.Errorf("read %s: %w", filepath.Join(dir, formatFile), err)
 	}
-	if node.Format > max(Format, dataformat.Current) {
+	if node.Format > max(Format, dataformat.Newest) {
 		return 0, fmt.Errorf("%w: %s has format %d", errTooNew, dir, node.Format)
 	}
 	return node.Format, nil

@@ -6,8 +6,12 @@ package dataformat
 
 import "slices"
 
-// Current is the format that a standalone broker writes.
-const Current = 10
+const (
+	// Current is the format that a standalone broker writes, until it uses a feature of a later one.
+	Current = 10
+	// Newest is the last format that this release reads.
+	Newest = Offloading
+)
 
 // The features of each format.
 const (
@@ -37,6 +41,8 @@ const (
 	RabbitMQ43   = 10 // the policy keys, exchange types and shovel options of that release
 	Kafka4       = 10 // transaction version 2, the consumer protocol and users restricted to Kafka
 	PausedQueues = 10
+
+	Offloading = 11 // stream segments that are only in a bucket
 )
 
 // These numbers mark the directory of a cluster node instead, whatever the format of its data.
@@ -46,7 +52,7 @@ const (
 )
 
 // byClusterVersion has the newest format that each cluster version allows.
-var byClusterVersion = [...]int{1: 2, 2: 4, 3: 5, 4: 7, 5: 8, 6: 9, 7: Current}
+var byClusterVersion = [...]int{1: 2, 2: 4, 3: 5, 4: 7, 5: 8, 6: 9, 7: 10, 8: Newest}
 
 // MaxClusterVersion is the newest cluster version that this release supports.
 const MaxClusterVersion = len(byClusterVersion) - 1

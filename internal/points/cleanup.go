@@ -83,6 +83,13 @@ func (s *session) collect(ctx context.Context, now int64) error {
 	}
 	use := &usage{objects: objects, used: map[string]bool{}, lost: map[string]bool{}}
 	use.add(files)
+	if s.Tier != nil {
+		for f := range s.Tier.Index.Listing().Files() {
+			for _, e := range f.Extents {
+				use.used[e.Object] = true
+			}
+		}
+	}
 	unreadable := use.addBases(ctx, h)
 	if unreadable != nil && !isUnusable(unreadable) {
 		return unreadable

@@ -150,7 +150,7 @@ func TestMergesKeepExtentsFew(t *testing.T) {
 				at := m.inputs[0].At
 				merges[i].result = extent{At: at, Length: m.inputs[len(m.inputs)-1].end() - at, Object: "merged"}
 			}
-			u.replace(merges)
+			u.replace(merges, true)
 			files, _ := u.complete()
 			extents = files[""].Extents
 			for _, e := range extents {

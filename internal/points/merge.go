@@ -63,8 +63,20 @@ func (s *session) mergeExtents(ctx context.Context, sequence int64) error {
 		}
 		merges = append(merges, planned...)
 	}
-	err = inParallel(cleanupWorkers, len(merges), func(i int) error {
-		err := s.sendMerge(disk, objectID{sequence, s.writer, int64(i)}.key(), &merges[i])
+	err = s.sendMerges(disk, merges, objectID{sequence, s.writer, 0}, cleanupWorkers)
+	s.uploaded.replace(merges, true)
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return nil
+	}
+	return err
+}
+
+// sendMerges numbers the objects from first on. It skips the files that it cannot read.
+func (s *session) sendMerges(disk *local, merges []merge, first objectID, workers int) error {
+	return inParallel(workers, len(merges), func(i int) error {
+		id := first
+		id.number += int64(i)
+		err := s.sendMerge(disk, id.key(), &merges[i])
 		if _, unreadable := errors.AsType[*readError](err); !unreadable {
 			return err
 		}
@@ -73,11 +85,6 @@ func (s *session) mergeExtents(ctx context.Context, sequence int64) error {
 		}
 		return nil
 	})
-	s.uploaded.replace(merges)
-	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		return nil
-	}
-	return err
 }
 
 func (s *session) sendMerge(disk *local, key string, m *merge) error {

@@ -9,7 +9,7 @@ import (
 const (
 	uploadWorkers   = 6
 	cleanupWorkers  = 3
-	downloadWorkers = 16 // more than the client's connections, which stay busy while some workers fsync
+	downloadWorkers = 20 // more than the client's connections, which stay busy while some workers fsync
 )
 
 // MaxOpenFiles bounds the descriptors of a Writer: a socket and a file for each worker, and the files

@@ -64,8 +64,8 @@ func (h *History) checkDataFormat(ctx context.Context, p *Point) error {
 	if err := json.Unmarshal(content, &node); err != nil {
 		return fmt.Errorf("%w: its %s is malformed", errInvalid, backup.FormatFile)
 	}
-	if node.Format > dataformat.Current {
-		return fmt.Errorf("the data has format %d, and this release reads up to %d; use the release that wrote it", node.Format, dataformat.Current)
+	if node.Format > dataformat.Newest {
+		return fmt.Errorf("the data has format %d, and this release reads up to %d; use the release that wrote it", node.Format, dataformat.Newest)
 	}
 	return nil
 }

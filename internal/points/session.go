@@ -62,6 +62,9 @@ func openSession(ctx context.Context, o *Options, takeOver bool) (*session, erro
 	if err != nil {
 		return nil, err
 	}
+	if err := o.verifyBucket(ctx, h, &owner, takeOver); err != nil {
+		return nil, err
+	}
 	s := &session{
 		Options: o, writer: newWriterID(), opened: time.Now(), polled: time.Now(), points: h.Points,
 		uploaded: newUploaded(fileSet{}), hashing: make(chan struct{}, max(procs.Cores()/4, 1)),
@@ -139,7 +142,7 @@ func (s *session) claim(update func(*ownership)) (int64, error) {
 	s.owner.Sequence = max(s.owner.Sequence+1, s.now())
 	s.owner.Known.add(s.writer, s.owner.Sequence)
 	update(&s.owner)
-	return s.owner.Sequence, s.owner.save(s.FS, s.OwnerFile)
+	return s.owner.Sequence, s.withReserve(func() error { return s.owner.save(s.FS, s.OwnerFile) })
 }
 
 func (s *session) known() claims {
@@ -210,12 +213,13 @@ func (s *session) reportDamage(name string, offset int64) {
 var errOutdated = errors.New("objects were lost during the upload")
 
 // writePoint returns nil when the newest point has everything that was committed before the call.
-func (s *session) writePoint(ctx context.Context, pin bool) error {
+// due has the stream segments that are about to be offloaded.
+func (s *session) writePoint(ctx context.Context, pin bool, due ...string) error {
 	if s.now()-s.last.Base >= maxChainAge.Milliseconds() {
 		s.uploaded.requestBase()
 	}
 	revision := s.Source.Revision()
-	if revision == s.revision && !s.uploaded.needsBase() {
+	if revision == s.revision && !s.uploaded.needsBase() && len(due) == 0 {
 		return nil
 	}
 	disk, err := s.capture(ctx)
@@ -227,7 +231,7 @@ func (s *session) writePoint(ctx context.Context, pin bool) error {
 	if !pin {
 		disk.unpinSegments()
 	}
-	id.Sequence, err = s.sendGaps(disk)
+	id.Sequence, err = s.sendGaps(disk, due)
 	if err != nil {
 		return err
 	}
@@ -244,8 +248,12 @@ func (s *session) writePoint(ctx context.Context, pin bool) error {
 }
 
 // sendGaps uploads the bytes that the bucket lacks, and returns the sequence that it has claimed.
-func (s *session) sendGaps(disk *local) (int64, error) {
-	u := newUpload(s, disk, s.uploaded.follow(disk.files))
+func (s *session) sendGaps(disk *local, due []string) (int64, error) {
+	unpacked := map[string]bool{}
+	for _, name := range due {
+		unpacked[segmentPath(name)] = true
+	}
+	u := newUpload(s, disk, s.uploaded.follow(disk.files), unpacked)
 	done := make(chan struct{})
 	var limiter sync.WaitGroup
 	limiter.Go(func() { u.limitPins(done) })
@@ -260,7 +268,10 @@ func (s *session) sendGaps(disk *local) (int64, error) {
 		return 0, err
 	}
 	s.attempt.Store(sequence)
-	return sequence, u.run(sequence)
+	if err := u.run(sequence); err != nil {
+		return 0, err
+	}
+	return sequence, s.unpack(disk, unpacked, objectID{sequence, s.writer, int64(len(u.objects))})
 }
 
 func (s *session) publish(ctx context.Context, id ID) error {

@@ -35,15 +35,15 @@ type plannedObject struct {
 
 // plan divides gaps into objects. The newest journal segments come first, because they may be freed
 // soon. A backlog and a stream lose their oldest segments first, so an abandoned attempt that has sent
-// the newest ones wastes the least.
-func plan(gaps []piece) []plannedObject {
+// the newest ones wastes the least. The files in unpacked share no object.
+func plan(gaps []piece, unpacked map[string]bool) []plannedObject {
 	slices.SortStableFunc(gaps, func(a, b piece) int {
 		return cmp.Or(cmp.Compare(path.Dir(a.file.Name), path.Dir(b.file.Name)), cmp.Compare(b.file.Name, a.file.Name))
 	})
 	var objects []plannedObject
 	pack := -1 // the index of the object that takes small gaps
 	for _, gap := range gaps {
-		if gap.length() >= packBelow {
+		if gap.length() >= packBelow || unpacked[gap.file.Name] {
 			for from := gap.from; from < gap.to; from += maxObjectBytes {
 				p := piece{gap.file, from, min(from+maxObjectBytes, gap.to)}
 				objects = append(objects, plannedObject{pieces: []piece{p}, size: p.length()})
@@ -78,8 +78,8 @@ type unsentFile struct {
 }
 
 // newUpload unpins the files that have no gaps.
-func newUpload(s *session, disk *local, gaps []piece) *upload {
-	u := &upload{s: s, disk: disk, objects: plan(gaps), files: map[string]*unsentFile{}}
+func newUpload(s *session, disk *local, gaps []piece, unpacked map[string]bool) *upload {
+	u := &upload{s: s, disk: disk, objects: plan(gaps, unpacked), files: map[string]*unsentFile{}}
 	var pending int64
 	for _, gap := range gaps {
 		name := gap.file.Name

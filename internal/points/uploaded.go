@@ -145,9 +145,9 @@ func (u *uploaded) forget(objects map[string]bool) {
 	}
 }
 
-// replace applies the finished merges whose inputs are still there. Only a base may introduce their
-// objects, because these can be older than the current chain.
-func (u *uploaded) replace(merges []merge) {
+// replace applies the finished merges whose inputs are still there. Only a base may introduce the
+// objects of a cleanup, because these can be older than the current chain.
+func (u *uploaded) replace(merges []merge, needBase bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, m := range merges {
@@ -157,7 +157,7 @@ func (u *uploaded) replace(merges []merge) {
 		if m.result.Object != "" && from >= 0 && slices.Equal(f.Extents[from:to], m.inputs) {
 			f.Extents = slices.Concat(f.Extents[:from], []extent{m.result}, f.Extents[to:])
 			u.files[f.Name] = f
-			u.needBase = true
+			u.needBase = u.needBase || needBase
 		}
 	}
 }

@@ -33,6 +33,8 @@ type Options struct {
 	DiskLow        func() bool      // reports whether pins could soon block publishers
 	Now            func() time.Time // the wall clock, which only names points
 	Log            *slog.Logger
+
+	Offloading
 }
 
 // Writer writes the restore points of one broker in the background.
@@ -56,11 +58,12 @@ type Writer struct {
 	cleanupErr error
 }
 
-// task says what precedes a point. Each includes the smaller ones.
+// task says what accompanies a point. Each includes the smaller ones.
 type task int
 
 const (
 	writeOnly task = iota
+	offloadAfter
 	surveyFirst
 	takeOverFirst
 )
@@ -132,12 +135,20 @@ func (w *Writer) run(ctx context.Context) {
 	// Polls have their own timer, because the interval can be longer than noticeDelay.
 	polls := time.NewTicker(pollInterval)
 	defer polls.Stop()
+	var urgency <-chan time.Time
+	if w.o.Tier != nil {
+		urgency = time.Tick(urgencyInterval)
+	}
 	for ctx.Err() == nil {
 		select {
 		case <-ctx.Done():
 			return
 		case <-timer.C:
 		case <-w.wake:
+		case <-urgency:
+			if !w.offloadIsUrgent() {
+				continue
+			}
 		case <-polls.C:
 			if w.pollFindsNothing(ctx) {
 				continue
@@ -168,11 +179,11 @@ var errTooSlow = errors.New("the broker replaces its files faster than they are 
 // serve writes a point for the timer or a request, and returns the time until the next one.
 func (w *Writer) serve(ctx context.Context) time.Duration {
 	w.mu.Lock()
-	r := cmp.Or(w.next, &request{done: make(chan struct{})})
+	r := cmp.Or(w.next, &request{task: offloadAfter, done: make(chan struct{})})
 	w.next = nil
 	w.mu.Unlock()
 	began := time.Now()
-	err := w.attempt(ctx, r.task)
+	err := w.attemptWithOffload(ctx, r.task)
 	for repeats := 1; w.shouldRepeat(err); repeats++ {
 		if repeats == reportedRepeats {
 			w.setError(errTooSlow)
@@ -182,7 +193,7 @@ func (w *Writer) serve(ctx context.Context) time.Duration {
 		case <-time.After(minRetryPause):
 		}
 		began = time.Now()
-		err = w.attempt(ctx, writeOnly)
+		err = w.attemptWithOffload(ctx, min(r.task, offloadAfter))
 	}
 	if ctx.Err() != nil {
 		return 0
@@ -199,7 +210,7 @@ var ErrGuest = errors.New("this broker writes no backup, because the prefix has 
 const guestFix = `if this broker has lost its data, stop it and run "firemq restore"; ` +
 	`otherwise use another prefix, or stop the other broker and run "firemq ctl bucket take-over"`
 
-func (w *Writer) attempt(ctx context.Context, t task) error {
+func (w *Writer) attempt(ctx context.Context, t task, due []string) error {
 	err := ctx.Err()
 	switch {
 	case err != nil:
@@ -223,7 +234,7 @@ func (w *Writer) attempt(ctx context.Context, t task) error {
 		}
 	}
 	// While the bucket fails, one attempt after the other would otherwise keep segments pinned.
-	return s.writePoint(ctx, w.retryPause == 0)
+	return s.writePoint(ctx, w.retryPause == 0, due...)
 }
 
 func (w *Writer) open(ctx context.Context, takeOver bool) error {

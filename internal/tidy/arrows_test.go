@@ -72,7 +72,7 @@ var arrows = map[string][]string{
 	"internal/frames/amqp10":        {"broker/message", "frames/table"},
 	"internal/frames/amqp10/filter": {"internal/frames/amqp10"},
 	"internal/frames/kafka":         {"internal/frames/chunk", "pool"},
-	"broker/internal/stream":        {"internal/pins", "internal/dataformat", "broker/internal/uvarint", "internal/frames/chunk", "internal/frames/kafka", "internal/vfs", "pool"},
+	"broker/internal/stream":        {"internal/offload", "internal/pins", "internal/dataformat", "broker/internal/uvarint", "internal/frames/chunk", "internal/frames/kafka", "internal/vfs", "pool"},
 	"broker/internal/readahead":     {"broker/message"},
 	"broker/internal/reclaim":       {"journal"},
 	"internal/iopace":               {},
@@ -159,11 +159,13 @@ var arrows = map[string][]string{
 		"server/internal/link/client", "internal/linkdef", "mgmt/api", "route",
 	},
 
-	"internal/backup": {"internal/cluster/replica", "internal/vfs"},
-	"internal/points": {"internal/backup", "internal/bucket", "internal/dataformat", "internal/iopace", "internal/procs", "internal/vfs"},
+	"internal/backup":  {"internal/cluster/replica", "internal/vfs"},
+	"internal/offload": {"internal/bucket/ranged", "internal/vfs", "pool"},
+	"internal/points":  {"internal/offload", "internal/backup", "internal/bucket", "internal/dataformat", "internal/iopace", "internal/procs", "internal/vfs"},
 
 	// Object storage.
-	"internal/bucket":            {"internal/pemfile", "internal/vfs"},
+	"internal/bucket":            {"internal/bucket/ranged", "internal/pemfile", "internal/vfs"},
+	"internal/bucket/ranged":     {},
 	"internal/bucket/buckettest": {"internal/bucket"},
 
 	// What joins and shows them.
@@ -179,12 +181,12 @@ var arrows = map[string][]string{
 		"broker", "broker/auth", "broker/message", "broker/policy", "broker/queue", "frames/table", "journal", "mgmt/api", "pool",
 		"internal/cluster/status", "internal/forwarded", "route", "internal/tlsnames", "internal/phash2",
 	},
-	"broker/datadir": {"internal/dataformat", "broker/internal/stream", "internal/backup", "internal/cluster/replica", "broker", "broker/auth", "broker/definitions", "internal/vfs", "journal"},
+	"broker/datadir": {"internal/offload", "internal/dataformat", "broker/internal/stream", "internal/backup", "internal/cluster/replica", "broker", "broker/auth", "broker/definitions", "internal/vfs", "journal"},
 	"mgmt/api":       {"internal/jsonobject"},
 	"tracing":        {"broker"},
 	"server": {
 		"internal/admission", "internal/bucket", "internal/listeners", "session/stream", "session/mqtt", "session/stomp", "session/kafka",
-		"internal/points", "mgmt/api",
+		"internal/offload", "internal/points", "mgmt/api",
 		"server/internal/kafkarelay", "server/internal/link", "internal/linkdef", "broker/definitions", "internal/backup", "internal/cluster", "internal/cluster/replica", "internal/cluster/status", "internal/forwarded",
 		"internal/flow", "internal/jsonobject", "broker/auth", "internal/adminsock", "server/internal/rabbitconf",
 		"server/internal/oauth", "server/internal/proxied", "broker/policy",
@@ -320,7 +322,7 @@ var homes = map[string][]string{
 	"github.com/tinylib/msgp":                 {"frames/fmq1", "sdk/go"},
 	"github.com/valyala/fasthttp":             {"loop", "mgmt", "mgmt/internal/httpd"},
 	"github.com/fasthttp/websocket":           {"loop", "internal/websocket"},
-	"github.com/tidwall/btree":                {"broker/internal/stats", "session/mqtt"},
+	"github.com/tidwall/btree":                {"broker/internal/stats", "internal/offload", "session/mqtt"},
 	"github.com/hanwen/go-fuse/v2":            {"bench/paired"},
 	"github.com/cespare/xxhash/v2":            {"broker/datadir", "internal/cluster/wal", "internal/dedup", "journal", "mgmt", "route", "session/amqp10", "session/kafka", "session/kafka/internal/kafkagroup"},
 	"github.com/VictoriaMetrics/metrics":      {"mgmt/internal/metrics"},

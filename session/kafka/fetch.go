@@ -19,6 +19,9 @@ const (
 	maxFetchMemory = 2 * maxFetch
 	// maxFetchWait bounds the time for which a revoked permission goes unnoticed.
 	maxFetchWait = time.Minute
+	// maxColdPartitions bounds the downloads that one connection waits for. With one for each partition,
+	// the cache would evict them before the client has fetched them.
+	maxColdPartitions = 16
 )
 
 var (
@@ -58,6 +61,8 @@ type fetch struct {
 	failed  bool // a partition has an error, which is reported without waiting
 	size    int  // of the records read so far
 	pinned  int  // capacity of their buffers
+
+	downloads int // that the current read has passed
 }
 
 func newFetcher(s *Session) *fetcher {
@@ -172,7 +177,8 @@ func (f *fetcher) read() (due bool) {
 	f.collectWoken()
 	converter := converters.Get().(*broker.KafkaConverter)
 	defer converters.Put(converter)
-	n := 0
+	n, cold := 0, 0 // the cold partitions keep their places at the front
+	f.downloads = 0
 	for filled := false; n < len(f.pending) && !filled; n++ {
 		p := f.pending[n]
 		p.pending = false
@@ -180,11 +186,16 @@ func (f *fetcher) read() (due bool) {
 			continue
 		}
 		f.readPartition(p, converter)
+		if p.cold {
+			p.pending = true
+			f.pending[cold] = p
+			cold++
+		}
 		// After three quarters, further reads would mostly not fit.
 		filled = p.more && f.size > 0 && f.size >= f.maxBytes*3/4 || f.pinned >= maxFetchMemory
 		due = due || p.more || filled
 	}
-	f.pending = slices.Delete(f.pending, 0, n)
+	f.pending = slices.Delete(f.pending, cold, n)
 	return due || f.failed || f.size >= f.minBytes || f.included == 0
 }
 
@@ -201,9 +212,18 @@ func (f *fetcher) readPartition(p *fetchPartition, converter *broker.KafkaConver
 	}
 	size, memory := p.records.Size(), p.records.Memory()
 	room := min(p.maxBytes-size, f.maxBytes-f.size)
+	p.cursor.SetCachedOnly(f.downloads >= maxColdPartitions)
 	more, err := p.cursor.ReadRecords(&p.records, room, f.size == 0, converter)
 	f.size += p.records.Size() - size
 	f.pinned += p.records.Memory() - memory
+	// Like an empty partition, a cold one has no error, even while the bucket fails.
+	p.cold = err == broker.ErrOffloaded && p.records.Size() == 0
+	if p.cold {
+		if p.cursor.Downloading() {
+			f.downloads++
+		}
+		return
+	}
 	p.more = more || err != nil
 	if err != nil && p.records.Size() == 0 { // otherwise the next fetch meets the error
 		p.code, f.failed = readErrorCode(err), true
@@ -315,7 +335,7 @@ func (f *fetcher) finish() {
 		}
 	}
 	for _, p := range unread {
-		if !p.visited {
+		if !p.visited || p.cold {
 			f.enqueue(p)
 		}
 	}
@@ -327,7 +347,7 @@ func (f *fetcher) finish() {
 			f.enqueue(p)
 		}
 		p.records.Release()
-		p.visited, p.sought, p.more = false, false, false
+		p.visited, p.sought, p.more, p.cold = false, false, false, false
 	}
 	for _, p := range unread {
 		if p.code == 0 { // it was woken again after its visit

@@ -57,6 +57,7 @@ type fetchPartition struct {
 	visited bool // in fetch.visited
 	sought  bool
 	more    bool // not all its records have been read
+	cold    bool // its next batch is only in the bucket
 	records broker.KafkaRecords
 
 	isWoken   atomic.Bool

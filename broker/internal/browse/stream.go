@@ -1,6 +1,7 @@
 package browse
 
 import (
+	"errors"
 	"time"
 
 	"github.com/firemq/firemq/broker/internal/base"
@@ -40,6 +41,10 @@ func (b *Browser) StreamPage(s *streams.Stream, name string, req *Browse, each f
 	p.More = next < extent.Next
 	if err == nil || p.Scanned > 0 { // the request for the next page reports the error
 		return p, nil
+	}
+	if errors.Is(err, stream.ErrUnavailable) { // the cause names the bucket, which only administrators may see
+		return p, base.Errorf(base.ResourceError,
+			`cannot read the offloaded messages of stream %s from the bucket; retry, or see "firemq ctl bucket status"`, name)
 	}
 	return p, base.Errorf(base.ResourceError,
 		"cannot read stream %s from disk; see the broker's log, check the disk and run firemq doctor", name)

@@ -3,6 +3,8 @@ package store
 import (
 	"context"
 	"time"
+
+	"github.com/firemq/firemq/broker/internal/stream"
 )
 
 // Files is what continuous backup needs of a Store with a journal.
@@ -16,6 +18,9 @@ func (f Files) PinJournalFile(name string) (unpin func()) { return f.s.j.PinFile
 
 // PinStreamFile keeps one segment after the end of a running stream.Set.Pin. Call unpin once.
 func (f Files) PinStreamFile(name string) (unpin func()) { return f.s.streams.PinFile(name) }
+
+// Streams returns the segments of all streams, for offloading.
+func (f Files) Streams() *stream.Set { return f.s.streams }
 
 // Committed returns the position below which every record is on disk.
 func (f Files) Committed() Position { return f.s.j.Committed() }

@@ -44,9 +44,13 @@ func (l *Log) agedSegments(now, limit int64) (n int) {
 
 // agingDeadline returns when the next segment from an index on reaches an age limit. l.mu is held.
 func (l *Log) agingDeadline(from int, limit int64) int64 {
-	at := int64(math.MaxInt64)
-	for i := from + 1; limit > 0 && i < len(l.segments); i++ { // times can decrease
-		at = min(at, addTime(l.segments[i].after, limit))
+	at, now := int64(math.MaxInt64), l.set.o.Now()
+	for i := from + 1; limit > 0 && i < len(l.segments); i++ {
+		ended := l.segments[i].after
+		at = min(at, addTime(ended, limit))
+		if ended <= now { // later times can be lower, but agedSegments passes only those in the future
+			break
+		}
 	}
 	return at
 }

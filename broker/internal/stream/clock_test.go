@@ -79,7 +79,7 @@ func TestStartByTimeAfterClockSteps(t *testing.T) {
 				if !slices.Equal(got, c.want) {
 					t.Errorf("segments of %d bytes: read %v, want %v", segmentBytes, got, c.want)
 				}
-				offset, err := l.BisectRecordTime(c.since)
+				offset, err := l.BisectRecordTime(c.since, nil)
 				if err != nil || c.want != nil && offset != c.want[0] {
 					t.Errorf("segments of %d bytes: bisection gives %d, %v", segmentBytes, offset, err)
 				}

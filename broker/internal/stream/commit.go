@@ -26,7 +26,8 @@ type commit struct {
 type sealedEnd struct {
 	log *Log
 	end
-	recorded bool // a journal record has it
+	recorded bool  // a journal record has it
+	promised int64 // see Log
 }
 
 // Seal closes the open chunks and passes the records for all changes to emit. The journal's lock is
@@ -61,7 +62,7 @@ func (l *Log) seal(body []byte, inline *int64) []byte {
 	defer l.mu.Unlock()
 	s := l.set
 	l.closeChunk()
-	e := sealedEnd{l, l.appended, s.journaled.Load()}
+	e := sealedEnd{log: l, end: l.appended, recorded: s.journaled.Load()}
 	l.promised = max(l.promised, l.stored)
 	switch size := e.at - l.sealed; {
 	case size == 0 || l.deleted:
@@ -74,6 +75,7 @@ func (l *Log) seal(body []byte, inline *int64) []byte {
 	if e.recorded {
 		body = l.appendItem(body)
 		l.described = true
+		e.promised = l.promised
 	}
 	l.sealed, l.unsealed, l.dirty = e.at, emptied(l.unsealed), false
 	s.sealing.ends = append(s.sealing.ends, e)
@@ -126,6 +128,7 @@ func (s *Set) Committed() {
 		e := &c.ends[i]
 		e.log.mu.Lock()
 		e.log.known = e.log.known || e.recorded
+		e.log.recorded = e.promised
 		e.log.commit(e.end)
 		due = due || e.log.completedSegment()
 		e.log.mu.Unlock()
@@ -149,6 +152,7 @@ func (l *Log) commit(e end) {
 	}
 	if e.start > l.committed.start {
 		l.set.removals.Add(1)
+		l.wakeCold()
 	}
 	l.set.committed.Add(e.at - l.committed.at)
 	l.committed = e

@@ -76,6 +76,8 @@ type CompactionStats struct {
 	Problem     error  // why the last pass failed or left out a segment
 }
 
+var errOffloaded = errors.New("a stream with offloaded segments is not compacted; remove the cleanup policy, or delete the offloaded messages")
+
 // CompactionStats returns nil unless the stream is configured for compaction.
 func (l *Log) CompactionStats() *CompactionStats {
 	first := l.Stats().First
@@ -88,6 +90,9 @@ func (l *Log) CompactionStats() *CompactionStats {
 	s := &CompactionStats{
 		Running: c.running, CleanOffset: max(l.tracked[cleanKey], first), Removed: l.removedFrom(first),
 		LastRun: c.finished, Problem: c.problem,
+	}
+	if l.offloaded.segments > 0 {
+		s.Problem = errOffloaded
 	}
 	for i := len(l.segments) - 1; i > 0 && l.segments[i].first > s.CleanOffset; i-- {
 		s.DirtyBytes += l.segments[i-1].size
@@ -128,7 +133,7 @@ func (l *Log) cleanable(now int64) (from, to int, wake int64) {
 // compactionDue returns when the stream needs its next pass if it does not change. l.mu is held.
 func (l *Log) compactionDue(now int64) int64 {
 	config, c := l.config.Compaction, &l.compaction
-	if config == nil || c.running || l.closed {
+	if config == nil || c.running || l.closed || l.offloaded.segments > 0 {
 		return math.MaxInt64
 	}
 	from, to, at := l.cleanable(now)
@@ -311,14 +316,7 @@ const missingOffsets = "stream offsets are missing"
 
 // chunkAt reads the chunk at pos. Like a consumer, it lets a cluster repair local damage.
 func (s *scanner) chunkAt(pos int64, c *Chunk) error {
-	at, err := s.findChunk(pos, c)
-	if err == nil && at > pos {
-		err = s.verifyReplica()
-		s.release()
-		if err == nil {
-			at, err = s.findChunk(pos, c)
-		}
-	}
+	at, err := s.findConfirmed(pos, c)
 	if err == nil && at > pos {
 		return &Damage{s.path(), pos, at - pos, corruptChunk}
 	}

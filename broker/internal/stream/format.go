@@ -183,13 +183,14 @@ func (t *tracking) applyTrailer(trailer []byte) {
 
 // segment describes a file. Its first four fields are in the file's name.
 type segment struct {
-	number  uint64 // rises by one within the stream, except after damage
-	first   uint64 // offset
-	after   int64  // Unix ms of the newest message before the segment
-	salt    uint32
-	size    int64  // including the chunks that are not in the file yet
-	skipped uint64 // unused offsets just before first
-	base    int64  // address of its first byte; see Log
+	number    uint64 // rises by one within the stream, except after damage
+	first     uint64 // offset
+	after     int64  // Unix ms of the newest message before the segment
+	salt      uint32
+	offloaded bool   // it has no local file
+	size      int64  // including the chunks that are not in the file yet
+	skipped   uint64 // unused offsets just before first
+	base      int64  // address of its first byte; see Log
 
 	// recordsAfter is the highest record timestamp before the segment, or noRecordTime. It is 0 until
 	// loadRecordTime has read it.
@@ -218,6 +219,9 @@ func parseName(name string) (id uint64, s segment, ok bool) {
 	var fields [9]uint64
 	rest := strings.TrimSuffix(name, ".seg")
 	for i, base := range [...]int{10, 10, 10, 10, 16, 10, 10, 10, 10} {
+		if rest == "" {
+			break
+		}
 		var text string
 		text, rest, _ = strings.Cut(rest, "-")
 		fields[i], _ = strconv.ParseUint(text, base, 64) // an invalid field fails the comparison

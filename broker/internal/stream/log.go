@@ -29,14 +29,15 @@ const (
 
 // Config is the part of a stream's settings that concerns its files.
 type Config struct {
-	Definition   []byte      // opaque; stored in each segment
-	SegmentBytes int64       // 0: DefaultSegmentBytes
-	MaxBytes     int64       // negative: unlimited
-	MaxAge       int64       // ms; 0: unlimited
-	Retention    int64       // like MaxAge, but by record timestamps, and also for the newest segment
-	RecordLead   int64       // ms by which a timestamp in the future can extend Retention
-	SegmentAge   int64       // ms after its first message at which a segment is closed; 0: never
-	Compaction   *Compaction // nil: off
+	Definition   []byte          // opaque; stored in each segment
+	SegmentBytes int64           // 0: DefaultSegmentBytes
+	MaxBytes     int64           // negative: unlimited
+	MaxAge       int64           // ms; 0: unlimited
+	Retention    int64           // like MaxAge, but by record timestamps, and also for the newest segment
+	RecordLead   int64           // ms by which a timestamp in the future can extend Retention
+	SegmentAge   int64           // ms after its first message at which a segment is closed; 0: never
+	Compaction   *Compaction     // nil: off
+	Local        *LocalRetention // nil: no further segment is offloaded
 	// OnChange is called under the log's lock when the number of messages may have changed. It may
 	// be nil.
 	OnChange func()
@@ -69,6 +70,7 @@ type Log struct {
 	committed end
 	stored    int64 // earlier bytes are fsynced in their files, or have expired
 	promised  int64 // what the journal's last record gives as stored
+	recorded  int64 // likewise, of its last committed record
 	counted   int64 // earlier bytes are in Set.appended
 
 	open      bool           // the last block ends with a chunk that takes more entries
@@ -90,9 +92,11 @@ type Log struct {
 	stateSize    int64  // of the last segment's state chunk
 	begun        segmentTime
 	compaction   compactionState
+	offloaded    offloadState
 	forgotten    *forgottenAborts // the empty end of the list
 
 	waiting   map[*Reader]struct{}
+	cold      map[*Reader]struct{} // may wait for a download
 	holds     map[*Reader]hold
 	dirty     bool // in Set.dirty
 	described bool // the next journal record need not repeat the complete state
@@ -400,6 +404,12 @@ type Stats struct {
 	Messages    uint64 // Next-First, without the offsets that were compacted or skipped after damage
 	Stable      uint64 // first offset of the oldest open Kafka transaction, or else Next
 	Aborted     int    // Kafka transactions
+
+	// The part of Segments and Bytes that is only in the bucket.
+	OffloadedSegments int
+	OffloadedBytes    int64
+	FirstLocal        uint64 // offset
+	ColdReadBytes     int64  // read from offloaded segments since the broker's start
 }
 
 // Stats returns the current figures.
@@ -425,6 +435,7 @@ func (l *Log) statsAt(e *end) Stats {
 		s.Messages -= min(l.removedFrom(s.First), s.Messages)
 	}
 	s.Stable, s.Aborted = max(e.stable(), s.First), l.transactions.aborts
+	l.describeOffloaded(&s, len(l.retained())-s.Segments)
 	return s
 }
 

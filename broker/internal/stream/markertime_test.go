@@ -122,9 +122,9 @@ func storedHistory(t *testing.T, fs vfs.FS, history string) *rig {
 func TestMarkerDoesNotAffectSearchesByTime(t *testing.T) {
 	l := storedHistory(t, vfs.NewMem(), "aA")
 	l.produceAt(t, longAgo+5, today)
-	offset, err := l.BisectRecordTime(longAgo + 1)
+	offset, err := l.BisectRecordTime(longAgo+1, nil)
 	must(t, err)
-	highest, err := l.HighestRecordTime()
+	highest, err := l.HighestRecordTime(nil)
 	must(t, err)
 	if offset != 2 || highest != longAgo+5 {
 		t.Errorf("the search starts at %d, and the highest timestamp is %d", offset, highest)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"sort"
+	"time"
 )
 
 // Origin is the type of a Start.
@@ -83,6 +84,8 @@ type Reader struct {
 	exact   bool
 	started bool // it has chosen its first position, and may finish segments that are no longer visible
 	located bool
+	search  bisection // until located
+	waiter  *waiter   // see WaitForBucket
 	file    scanner
 	pos     int64
 	chunk   Chunk
@@ -93,7 +96,7 @@ type Reader struct {
 }
 
 // NewReader does no I/O. After Next has reached the end, wake is called when there are new messages,
-// or the stream or a segment is removed. It must not block or take a lock.
+// or the stream or a segment is removed. It also follows ErrCold. It must not block or take a lock.
 func (l *Log) NewReader(start Start, wake func()) *Reader {
 	return l.newReader(start, wake, math.MaxUint64)
 }
@@ -107,6 +110,7 @@ func (l *Log) newReader(start Start, wake func(), stable uint64) *Reader {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	r := &Reader{From: l.appended.next, log: l, wake: wake, file: scanner{log: l}, stable: stable, forgotten: l.forgotten}
+	r.file.wake = wake
 	switch start.Origin {
 	case FromFirst:
 		r.From = 0
@@ -139,10 +143,12 @@ func (l *Log) newReader(start Start, wake func(), stable uint64) *Reader {
 // Close frees the reader's buffer.
 func (r *Reader) Close() {
 	r.file.release()
+	r.file.closeCursor()
 	r.log.mu.Lock()
 	defer r.log.mu.Unlock()
 	delete(r.log.waiting, r)
 	delete(r.log.holds, r)
+	delete(r.log.cold, r)
 }
 
 // Idle frees the reader's buffer until the next read.
@@ -168,6 +174,7 @@ func (r *Reader) wants(end uint64, timestamp int64) bool {
 // Next returns the next chunk with messages, or nil at the end of the stream. It reads from disk. A
 // *Damage error reports a range that was skipped. After any other error, Next may be retried.
 func (r *Reader) Next() (*Chunk, error) {
+	var deadline time.Time
 	for {
 		more, err := r.advance()
 		if !more {
@@ -175,6 +182,10 @@ func (r *Reader) Next() (*Chunk, error) {
 			return nil, err
 		}
 		found, err := r.step()
+		if err == ErrCold {
+			r.file.release()
+			err = r.awaitCold(&deadline)
+		}
 		if err != nil && !r.expired() {
 			r.file.release()
 			return nil, err
@@ -249,6 +260,7 @@ func (r *Reader) enter(s *segment) {
 	}
 	r.file.release()
 	r.pos, r.next = 0, s.first
+	r.search = bisection{}
 }
 
 // await registers the reader for a wake-up. l.mu is held.
@@ -297,18 +309,9 @@ func (r *Reader) step() (bool, error) {
 		return false, r.locate()
 	}
 	c := &r.chunk
-	at, err := r.file.findChunk(r.pos, c)
+	at, err := r.file.findConfirmed(r.pos, c)
 	if err != nil {
 		return false, err
-	}
-	if at > r.pos {
-		if err := r.file.verifyReplica(); err != nil {
-			return false, err
-		}
-		r.file.release() // the file may have been repaired since it was read
-		if at, err = r.file.findChunk(r.pos, c); err != nil {
-			return false, err
-		}
 	}
 	if from := r.pos; at > from {
 		r.pos, r.Lost = at, math.MaxUint64
@@ -323,24 +326,4 @@ func (r *Reader) step() (bool, error) {
 		r.Passed = c.End()
 	}
 	return c.Records > 0 && wanted, nil
-}
-
-// locate bisects the segment until the first wanted chunk is near.
-func (r *Reader) locate() error {
-	r.Passed = max(r.Passed, r.file.first)
-	for high := r.file.size; high-r.pos > readAhead && (max(r.From, r.resume) > r.file.first || r.time.since > r.file.after); {
-		middle := r.pos + (high-r.pos)/2
-		at, h, err := r.file.findHeader(middle)
-		if err != nil {
-			return err
-		}
-		if at == r.file.size || r.wants(h.End(), h.Timestamp) {
-			high = middle
-		} else {
-			r.pos = at + h.size()
-			r.Passed = h.End()
-		}
-	}
-	r.located = true
-	return nil
 }

@@ -110,7 +110,9 @@ func (s *Set) Replay(pos uint64, body []byte) error {
 func (r *replayed) apply(in *decoder) {
 	r.end = end{next: in.Next(), timestamp: int64(in.Next()), lastChunk: in.Next()}
 	r.lastExpired = in.Next()
-	for n := in.Next(); n > 0 && !in.Malformed; n-- {
+	n := in.Next()
+	r.segments = slices.Grow(r.segments, int(min(n, uint64(len(in.Rest)))))
+	for ; n > 0 && !in.Malformed; n-- {
 		s := segment{
 			number: in.Next(), first: in.Next(), after: int64(in.Next()), salt: uint32(in.Next()),
 			size: in.size(), skipped: in.Next(),

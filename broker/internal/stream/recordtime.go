@@ -1,6 +1,9 @@
 package stream
 
-import "errors"
+import (
+	"cmp"
+	"errors"
+)
 
 // Kafka records have their producer's timestamps, which need not rise. From its first Kafka batch
 // on, a stream therefore stores the highest timestamp so far in every chunk, which allows bisection.
@@ -32,8 +35,8 @@ func (c *Chunk) recordTime() int64 {
 }
 
 // BisectRecordTime returns an offset before which no record has a timestamp at or after the given
-// one. It reads from disk.
-func (l *Log) BisectRecordTime(timestamp int64) (uint64, error) {
+// one. It reads from disk, and waits for the bucket until quit is closed.
+func (l *Log) BisectRecordTime(timestamp int64, quit <-chan struct{}) (uint64, error) {
 	stats := l.Stats()
 	low, high := stats.First, stats.Next
 	l.mu.Lock()
@@ -42,11 +45,13 @@ func (l *Log) BisectRecordTime(timestamp int64) (uint64, error) {
 			high = min(high, at.end)
 			low = max(low, min(at.first, high))
 		}
+	} else if l.offloaded.segments > 0 {
+		low, high = l.narrowRecordTime(timestamp, low, high)
 	}
 	l.mu.Unlock()
 	for low < high {
 		middle := low + (high-low)/2
-		end, highest, err := l.probe(middle)
+		end, highest, err := l.probe(middle, quit)
 		if err != nil {
 			return 0, err
 		}
@@ -59,17 +64,36 @@ func (l *Log) BisectRecordTime(timestamp int64) (uint64, error) {
 	return low, nil
 }
 
+// narrowRecordTime bisects the record times that are in memory, so that a search reads one segment.
+// l.mu is held.
+func (l *Log) narrowRecordTime(timestamp int64, low, high uint64) (uint64, uint64) {
+	for from, to := 0, len(l.segments); from < to && low < high; {
+		middle := (from + to) / 2
+		s := &l.segments[middle]
+		switch before := cmp.Or(max(s.recordsAfter, 0), s.after); {
+		case s.recordsAfter == 0: // not loaded, and so probably local
+			to = middle
+		case before < timestamp:
+			from, low = middle+1, max(low, min(s.first, high))
+		default:
+			to, high = middle, min(high, max(s.first, low))
+		}
+	}
+	return low, high
+}
+
 // HighestRecordTime returns the highest timestamp of the committed records, including expired ones.
-// It reads from disk.
-func (l *Log) HighestRecordTime() (int64, error) {
-	_, highest, err := l.probe(l.Stats().LastChunk)
+// It reads like BisectRecordTime.
+func (l *Log) HighestRecordTime(quit <-chan struct{}) (int64, error) {
+	_, highest, err := l.probe(l.Stats().LastChunk, quit)
 	return highest, err
 }
 
 // probe examines the first intact chunk that ends after an offset. Without one, end is 0.
-func (l *Log) probe(offset uint64) (end uint64, highest int64, err error) {
+func (l *Log) probe(offset uint64, quit <-chan struct{}) (end uint64, highest int64, err error) {
 	r := l.NewReader(Start{FromOffset, offset}, func() {})
 	defer r.Close()
+	r.WaitForBucket(quit)
 	for {
 		c, err := r.Next()
 		if _, damaged := errors.AsType[*Damage](err); damaged {

@@ -38,27 +38,40 @@ func (s *Set) Scan() error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+	sizes := map[string]int64{}
 	for _, name := range names {
 		if strings.HasSuffix(name, temporarySuffix) {
 			s.repairs = append(s.repairs, repair{path: filepath.Join(s.o.Dir, name), remove: true})
 		}
-		id, g, ok := parseName(name)
-		if !ok {
+		if _, _, ok := parseName(name); !ok {
 			continue
 		}
 		f, err := s.o.FS.Open(filepath.Join(s.o.Dir, name))
 		if err != nil {
 			return err
 		}
-		g.size, err = f.Size()
+		sizes[name], err = f.Size()
 		f.Close()
 		if err != nil {
 			return err
 		}
-		l := s.Log(id)
-		l.segments, l.created = append(l.segments, g), max(l.created, g.number)
+	}
+	if err := s.scanOffloaded(sizes); err != nil {
+		return err
+	}
+	for _, name := range names {
+		if size, isSegment := sizes[name]; isSegment {
+			id, g, _ := parseName(name)
+			g.size = size
+			s.Log(id).addFile(g)
+		}
 	}
 	return nil
+}
+
+func (l *Log) addFile(g segment) {
+	l.segments, l.created = append(l.segments, g), max(l.created, g.number)
+	l.countOffloaded(&g, 1)
 }
 
 // Recovery is what Recover found.
@@ -83,7 +96,7 @@ func (l *Log) Recover(verifyAll bool) (r Recovery, err error) {
 	} else {
 		r.Definition = j.definition
 		adopted, complete := j.adopt(l.segments)
-		exact = exact && complete
+		exact = exact && complete && j.storesOffloaded(l.segments)
 		expected = l.compare(j, exact, &r)
 		l.described = l.described && !adopted
 	}
@@ -109,6 +122,9 @@ func (l *Log) Recover(verifyAll bool) (r Recovery, err error) {
 	l.account()
 	l.commit(l.appended)
 	l.sealed, l.promised = l.appended.at, l.stored
+	if l.described {
+		l.recorded = l.stored
+	}
 	return r, nil
 }
 
@@ -207,6 +223,10 @@ func (l *Log) locate() error {
 	if n := len(l.segments); n > 0 {
 		l.lastNumber = max(l.lastNumber, l.segments[n-1].number)
 	}
+	l.offloaded = offloadState{}
+	for i := range l.segments {
+		l.countOffloaded(&l.segments[i], 1)
+	}
 	size := layOut(l.segments)
 	l.appended.at, l.committed.at, l.stored, l.counted = size, size, size, size
 	return nil
@@ -245,6 +265,11 @@ func (l *Log) resume(j *replayed) {
 // its files, it also fsyncs what a killed process left in the page cache, because consumers will
 // see it and duplicates of it will be confirmed.
 func (s *Set) Repair() error {
+	if s.o.Tier != nil {
+		if err := s.o.Tier.Index.Repair(); err != nil {
+			return fmt.Errorf("recover the index of offloaded segments: %w", err)
+		}
+	}
 	if len(s.repairs) == 0 {
 		return nil
 	}

@@ -50,6 +50,7 @@ func (s *Set) Sweep() {
 			l.scheduleSweep()
 		}
 	}
+	s.maintainIndex()
 }
 
 // scheduleSweep decides when Sweep looks at the stream again, if nothing changes it before.
@@ -61,7 +62,8 @@ func (l *Log) scheduleSweep() {
 		l.set.unswept.add(l)
 	}
 	at := min(l.ageDeadline(), l.agingDeadline(0, l.config.MaxAge))
-	at = min(at, l.scheduleCompaction(l.set.o.Now()))
+	now := l.set.o.Now()
+	at = min(at, l.scheduleCompaction(now), l.scheduleOffload(now))
 	if len(l.producers) > 0 {
 		at = min(at, l.prunedAt+l.set.o.pruneInterval())
 	}
@@ -99,6 +101,7 @@ func (l *Log) expire(now int64, committed uint64) (gone bool) {
 		}
 		l.compaction.removed -= oldest.removed
 		l.lastExpired, l.segments = oldest.number, l.segments[1:]
+		l.countOffloaded(oldest, -1)
 		if !gone {
 			l.dropBefore(l.segments[0].base)
 			l.skipped -= l.segments[0].skipped
@@ -109,6 +112,7 @@ func (l *Log) expire(now int64, committed uint64) (gone bool) {
 	}
 	if l.lastExpired > before {
 		l.set.removals.Add(1)
+		l.wakeCold()
 	}
 	if l.lastExpired > before && !gone {
 		l.forgetAborted(l.segments[0].first)
@@ -175,6 +179,9 @@ func (l *Log) removeExpired() error {
 		if l.set.pinned.Has(filepath.Base(l.expired[0])) {
 			return nil
 		}
+		if o.Tier != nil && o.Tier.Index.Remove(filepath.Base(l.expired[0])) {
+			continue
+		}
 		if err := o.FS.Remove(l.expired[0]); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -185,21 +192,21 @@ func (l *Log) removeExpired() error {
 	return nil
 }
 
-// File is the stored part of a segment.
+// File is the stored and committed part of a local segment.
 type File struct {
 	Name string
 	Size int64
 }
 
-// Pin keeps all segments in place until release is called. files lists them as of its call. They
+// Pin keeps all local segments in place until release is called. files lists them as of its call. They
 // have at least the bytes that an earlier listing of the journal expects.
 func (s *Set) Pin() (files func() []File, release func()) {
 	s.removing.RLock()
 	return func() (list []File) {
 		for _, l := range s.Logs() {
 			l.mu.Lock()
-			for _, g := range l.segments {
-				if size := g.below(l.stored); size > 0 {
+			for _, g := range l.segments[l.offloaded.prefix:] {
+				if size := g.below(min(l.stored, l.committed.at)); size > 0 && !g.offloaded {
 					list = append(list, File{g.name(l.ID), size})
 				}
 			}

@@ -20,6 +20,9 @@ const offsetGap = 1 << 28
 func (l *Log) scan(expected []int64, unrecorded, verifyAll bool, r *Recovery) error {
 	from := len(l.segments) - 1
 	for ; from > 0; from-- {
+		if l.segments[from].offloaded {
+			continue
+		}
 		var c Chunk
 		file := scanner{log: l, segment: l.segments[from]}
 		at, err := file.findChunk(0, &c)
@@ -34,7 +37,10 @@ func (l *Log) scan(expected []int64, unrecorded, verifyAll bool, r *Recovery) er
 	}
 	for i := range l.segments {
 		s, reported := &l.segments[i], len(r.Damaged)
-		read := i >= from || s.size < expected[i] || s.size == 0
+		read := !s.offloaded && (i >= from || s.size < expected[i] || s.size == 0)
+		if s.offloaded && i >= from {
+			l.scanSummary(s)
+		}
 		if read {
 			if err := l.scanSegment(s, expected[i], i == len(l.segments)-1, r); err != nil {
 				return err

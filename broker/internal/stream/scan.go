@@ -105,12 +105,17 @@ type scanner struct {
 	buf   *pool.Buf
 	start int64  // file position of buf
 	file  string // caches path
+	coldReads
 }
 
 // moveTo selects the part of a segment that precedes the address limit.
 func (s *scanner) moveTo(g segment, limit int64) {
 	if !g.sameFile(&s.segment) {
 		s.file = ""
+		s.headerSearch, s.chunkSearch = search{}, search{}
+	}
+	if !g.offloaded {
+		s.closeCursor()
 	}
 	s.segment = g
 	s.size = g.below(limit)
@@ -136,27 +141,44 @@ func (s *scanner) read(pos, n int64) ([]byte, error) {
 		return s.buf.B[pos-s.start:], nil
 	}
 	s.release()
+	s.start = pos
+	// Including the next header lets the next read have the exact size of its chunk.
+	size := min(max(n+headerSize, readAhead), s.size-pos)
+	var err error
+	if !s.offloaded {
+		err = s.readLocal(pos, size)
+		s.offloaded = err != nil && s.log.isOffloaded(&s.segment) // since moveTo
+	}
+	if s.offloaded {
+		err = s.readCold(pos, n, size)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s.buf.B, nil
+}
+
+func (s *scanner) readLocal(pos, size int64) error {
 	set := s.log.set
 	slot := <-set.readers
 	defer func() { set.readers <- slot }()
-	// Including the next header lets the next read have the exact size of its chunk.
-	s.buf, s.start = pool.Get(int(min(max(n+headerSize, readAhead), s.size-pos)), pool.Messages), pos
+	s.buf = pool.Get(int(size), pool.Messages)
 	inFile, err := s.log.readBuffered(s.buf.B, &s.segment, pos)
 	if inFile > 0 && err == nil {
 		err = slot.read(set.o.FS, s.path(), s.buf.B[:inFile], pos)
 	}
 	if err != nil {
 		s.release()
-		return nil, err
 	}
-	return s.buf.B, nil
+	return err
 }
 
-// findHeader returns the first valid header at or after pos. Without one it returns s.size.
-func (s *scanner) findHeader(pos int64) (int64, Header, error) {
-	for pos+headerSize <= s.size {
+// findHeader returns the first valid header at or after from. Without one it returns s.size.
+func (s *scanner) findHeader(from int64) (int64, Header, error) {
+	for pos := s.headerSearch.resume(from); pos+headerSize <= s.size; {
 		b, err := s.read(pos, headerSize)
 		if err != nil {
+			s.headerSearch.interrupt(from, pos, err)
 			return 0, Header{}, err
 		}
 		if h, ok := parseHeader(b, s.salt, pos); ok && pos+h.size() <= s.size {
@@ -171,14 +193,19 @@ func (s *scanner) findHeader(pos int64) (int64, Header, error) {
 	return s.size, Header{}, nil
 }
 
-// findChunk reads the first intact chunk at or after pos, and returns its position or s.size.
-func (s *scanner) findChunk(pos int64, c *Chunk) (_ int64, err error) {
-	for ; ; pos += c.size() {
-		if pos, c.Header, err = s.findHeader(pos); err != nil || pos == s.size {
-			return pos, err
+// findChunk reads the first intact chunk at or after from, and returns its position or s.size.
+func (s *scanner) findChunk(from int64, c *Chunk) (int64, error) {
+	for pos := s.chunkSearch.resume(from); ; pos += c.size() {
+		at, h, err := s.findHeader(pos)
+		c.Header = h
+		if err != nil || at == s.size {
+			s.chunkSearch.interrupt(from, pos, err)
+			return at, err
 		}
+		pos = at
 		b, err := s.read(pos, c.size())
 		if err != nil {
+			s.chunkSearch.interrupt(from, pos, err)
 			return 0, err
 		}
 		b = b[headerSize:c.size()]
@@ -187,6 +214,32 @@ func (s *scanner) findChunk(pos int64, c *Chunk) (_ int64, err error) {
 			return pos, nil
 		}
 	}
+}
+
+// findConfirmed is findChunk for a caller that skips damage. It fails while intact bytes may exist on
+// another cluster node or in the bucket.
+func (s *scanner) findConfirmed(pos int64, c *Chunk) (int64, error) {
+	at, err := s.findChunk(pos, c)
+	switch {
+	case err != nil:
+		return 0, err
+	case at == pos && s.cursor != nil:
+		s.cursor.Trust()
+		return at, nil
+	case at == pos:
+		return at, nil
+	case s.cursor != nil:
+		return at, s.cursor.Doubt(pos, at)
+	}
+	if err := s.verifyReplica(); err != nil {
+		return 0, err
+	}
+	s.release() // the file may have been repaired since it was read
+	at, err = s.findChunk(pos, c)
+	if err == nil && at > pos && s.cursor != nil { // or offloaded
+		err = s.cursor.Doubt(pos, at)
+	}
+	return at, err
 }
 
 // verifyReplica fails if a bad chunk is local to this cluster node, which will repair the file.

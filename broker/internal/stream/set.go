@@ -17,6 +17,7 @@
 //   - A file is removed only after the journal has committed its expiry or its stream's deletion.
 //     The exception is retention while the journal is stalled.
 //   - A file that compaction has replaced is removed only after its replacement is fsynced.
+//   - The file of an offloaded segment is removed only after the index has committed its record.
 //
 // Lock order: Set.sweeping, Set.removing, Log.writing, the journal's lock, Log.mu, Set.mu or a
 // worklist's. No I/O happens from the journal's lock on.
@@ -33,6 +34,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/dataformat"
+	"github.com/firemq/firemq/internal/offload"
 	"github.com/firemq/firemq/internal/pins"
 	"github.com/firemq/firemq/internal/vfs"
 )
@@ -78,6 +80,17 @@ type Options struct {
 	ProducerExpiry int64
 	// Upgrade is set if the directory's format has no stream records, and raises that format.
 	Upgrade func() error
+
+	Offloading
+}
+
+// Offloading is the part of Options for segments that are only in a bucket. The zero value has none.
+type Offloading struct {
+	Tier *offload.Tier
+	// MayOffload returns an error while a cluster node could not read an offloaded segment.
+	MayOffload func() error
+	// RecordOffloaded adds files to the index, and raises the directory's format.
+	RecordOffloaded func([]offload.File) error
 }
 
 // Set is all streams of a broker. Its methods are safe for concurrent use.
@@ -106,6 +119,10 @@ type Set struct {
 
 	compactable    worklist      // may be due for compaction
 	compactionWake chan struct{} // holds one token
+
+	tiered      worklist // may have a segment that can be offloaded
+	offloadDue  worklist // may have one beyond its local retention
+	indexFailed bool     // guarded by sweeping
 
 	// Guarded by the journal's lock.
 	sealing    commit
@@ -136,6 +153,7 @@ func NewSet(o Options) *Set {
 	}
 	s.unswept.bit, s.backlogged.bit, s.completed.bit = 1, 2, 4
 	s.compactable.bit, s.compactionWake = 8, make(chan struct{}, 1)
+	s.tiered.bit, s.offloadDue.bit = 16, 32
 	s.stop = sync.OnceFunc(func() { close(s.quit) })
 	for range maxReaders {
 		s.readers <- readSlot{}

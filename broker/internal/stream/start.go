@@ -3,7 +3,6 @@ package stream
 import (
 	"cmp"
 	"math"
-	"slices"
 )
 
 // A stream's start offset hides all earlier messages at once, and their segments are removed when
@@ -162,7 +161,20 @@ func (l *Log) ageDeadline() int64 {
 func (l *Log) loadRecordTime() {
 	l.mu.Lock()
 	i := l.liveSegment() + 1
-	if l.config.Retention == 0 || i >= len(l.retained()) || l.segments[i].recordsAfter != 0 {
+	if l.config.Retention == 0 || i >= len(l.retained()) {
+		l.mu.Unlock()
+		return
+	}
+	successor := l.segments[i]
+	l.mu.Unlock()
+	l.readRecordTime(&successor)
+}
+
+// readRecordTime sets recordsAfter of a segment, unless that is known.
+func (l *Log) readRecordTime(s *segment) {
+	l.mu.Lock()
+	i := l.indexOf(s)
+	if i < 0 || l.segments[i].recordsAfter != 0 {
 		l.mu.Unlock()
 		return
 	}
@@ -179,7 +191,10 @@ func (l *Log) loadRecordTime() {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if i := slices.IndexFunc(l.segments, func(s segment) bool { return s.number == file.number }); i >= 0 {
+	i = l.indexOf(s)
+	if err == ErrCold {
+		l.set.unswept.add(l)
+	} else if i >= 0 {
 		l.segments[i].recordsAfter = created
 	}
 }
@@ -195,6 +210,10 @@ func (r *Reader) followStart() error {
 	case r.started:
 		r.Missed += start - wanted
 	}
-	r.From, r.located = start, false
+	r.From = start
+	r.relocate()
+	if r.file.offloaded && r.log.endOf(&r.file.segment) <= start {
+		r.pos = r.file.size // without waiting for the bucket
+	}
 	return nil
 }

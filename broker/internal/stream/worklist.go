@@ -43,6 +43,12 @@ func (w *worklist) take(n int) []*Log {
 	return taken
 }
 
+func (w *worklist) len() int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.logs)
+}
+
 func (w *worklist) all() []*Log {
 	w.mu.Lock()
 	defer w.mu.Unlock()

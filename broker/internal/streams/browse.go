@@ -70,6 +70,7 @@ func (b *browser) read(start stream.Start) error {
 	}
 	reader := b.stream.source.NewReader(start, func() {})
 	defer reader.Close()
+	reader.WaitForBucket(nil)
 	b.next = min(reader.From, end)
 	for located := start.Origin == stream.FromOffset; !b.full && b.next < end; {
 		c, err := reader.Next()

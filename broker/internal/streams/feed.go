@@ -146,12 +146,14 @@ func (f *Feed) Run() {
 		c, err := f.reader.Next()
 		f.reportMissed()
 		switch {
-		case err != nil:
+		case err != nil && err != stream.ErrCold:
 			f.push()
 			f.sink.Flush()
 			f.readFailed(err, failing)
 		case c == nil && len(f.batch) > 0:
 			f.push() // it may use up a signal, so the reader is asked again
+		case err == stream.ErrCold:
+			<-f.signal
 		case c == nil:
 			f.position.Store(f.reader.Reached)
 			f.chunks.Idle()
@@ -161,7 +163,7 @@ func (f *Feed) Run() {
 		default:
 			f.loadChunk(c)
 		}
-		failing = err != nil
+		failing = err != nil && err != stream.ErrCold
 	}
 	f.push()
 	f.sink.Flush()
@@ -188,7 +190,9 @@ func (f *Feed) readFailed(err error, repeated bool) {
 		f.stream.reportCorrupt(err)
 		return
 	}
-	f.stream.host.OnReadError()
+	if !errors.Is(err, stream.ErrUnavailable) {
+		f.stream.host.OnReadError()
+	}
 	if !repeated {
 		f.stream.logError("cannot read stream; retrying", err)
 	}

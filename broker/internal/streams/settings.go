@@ -26,7 +26,7 @@ const (
 var numericArguments = []string{
 	maxBytes, segmentBytes, retention, segmentAge, maxBatch, "stream-filter-size-bytes", "initial-cluster-size",
 	"kafka-max-decompressed-bytes", "kafka-timestamp-before-max-ms", "kafka-timestamp-after-max-ms",
-	"delete-retention-ms", "min-compaction-lag-ms", "max-compaction-lag-ms",
+	"delete-retention-ms", "min-compaction-lag-ms", "max-compaction-lag-ms", "local-retention-bytes", "local-retention-ms",
 }
 
 // ParseArgument converts an argument in the form of the stream protocol.
@@ -104,6 +104,10 @@ func (s *Stream) resolve(d Declaration) (*Settings, stream.Config) {
 	}
 	if c.Retention > 0 || n.Compacts { // both act on closed segments
 		c.SegmentAge = cmp.Or(c.SegmentAge, stream.DefaultSegmentAge)
+	}
+	local := stream.LocalRetention{Bytes: number(d.Args, "x-local-retention-bytes"), Age: number(d.Args, "x-local-retention-ms")}
+	if local.Bytes >= 0 || local.Age >= 0 {
+		c.Local = &local
 	}
 	if n.Compacts {
 		s.configureCompaction(&c, n.cleanup)

@@ -36,6 +36,7 @@ func (s *Stream) lastSpans(within span, n uint64, running func() bool) (spans []
 	reader := s.source.NewReader(at(within.first), func() {})
 	reader.Continue = func(c *stream.Chunk) bool { return c.First < within.end && running() }
 	defer reader.Close()
+	reader.WaitForBucket(nil)
 	for {
 		c, err := reader.Next()
 		if isDamage(err) { // the reader that follows the search reports it

@@ -27,7 +27,7 @@ func (s *Source) FindRecord(timestamp int64, highest bool, quit <-chan struct{})
 }
 
 func (s *Source) findHighest(quit <-chan struct{}) (timedOffset, error) {
-	ever, err := s.Log.HighestRecordTime()
+	ever, err := s.Log.HighestRecordTime(quit)
 	if err != nil {
 		return noRecord, err
 	}
@@ -42,12 +42,13 @@ func (s *Source) findHighest(quit <-chan struct{}) (timedOffset, error) {
 // scanTimes returns the first record that reaches the timestamp enough, or else the first with the
 // highest timestamp. It may skip records whose timestamps are below least.
 func (s *Source) scanTimes(least, enough int64, quit <-chan struct{}) (timedOffset, error) {
-	from, err := s.Log.BisectRecordTime(least)
+	from, err := s.Log.BisectRecordTime(least, quit)
 	if err != nil {
 		return noRecord, err
 	}
 	r := s.Log.NewReader(stream.Start{Origin: stream.FromOffset, Value: from}, func() {})
 	defer r.Close()
+	r.WaitForBucket(quit)
 	best := noRecord
 	for best.timestamp < enough {
 		c, err := s.nextIntact(r)

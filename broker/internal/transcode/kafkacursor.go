@@ -15,6 +15,8 @@ type KafkaCursor struct {
 	records uint64         // appended since the last Seek
 
 	committed bool
+
+	CachedOnly bool // see stream.Reader.SetCachedOnly
 }
 
 // NewKafkaCursor does no I/O. wake is called when a cursor that has reached the end has more to read,
@@ -56,15 +58,20 @@ func (k *KafkaCursor) Close() {
 // Records returns the number of records that were appended since the last Seek.
 func (k *KafkaCursor) Records() uint64 { return k.records }
 
+// Downloading follows stream.ErrCold; see stream.Reader.Downloading.
+func (k *KafkaCursor) Downloading() bool { return k.reader.Downloading() }
+
 // Append adds whole batches to r until it has limit bytes, and reports whether more are waiting. With
 // force, it adds a first batch of any size.
-// Errors: stream.ErrExpired, stream.ErrDeleted, and those of the disk.
+// Errors: stream.ErrExpired, stream.ErrDeleted, stream.ErrCold, and those of the disk.
 func (k *KafkaCursor) Append(r *KafkaRecords, limit int, force bool, converter *KafkaConverter) (more bool, err error) {
 	defer k.reader.Idle()
 	for {
 		if next := k.reader.NextSize(); r.size > 0 && next > 0 && r.size+next > limit { // the next fetch would read it again
 			return true, nil
 		}
+		// After its first batch, a partition may not be served again before the cache has evicted a download.
+		k.reader.SetCachedOnly(k.CachedOnly || r.size > 0)
 		c, err := k.source.nextIntact(k.reader)
 		if c == nil {
 			return false, err

@@ -42,7 +42,8 @@ func (s *Source) nextIntact(r *stream.Reader) (*stream.Chunk, error) {
 			s.OnDamage(err)
 			continue
 		}
-		if err != nil && err != stream.ErrExpired && err != stream.ErrDeleted {
+		offloaded := err == stream.ErrCold || errors.Is(err, stream.ErrUnavailable) // package offload reports those
+		if err != nil && err != stream.ErrExpired && err != stream.ErrDeleted && !offloaded {
 			s.OnFailure(err)
 		}
 		return c, err

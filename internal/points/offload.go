@@ -1,0 +1,170 @@
+package points
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path"
+	"slices"
+	"time"
+
+	"github.com/firemq/firemq/internal/bucket"
+	"github.com/firemq/firemq/internal/offload"
+)
+
+// A round of offloading follows a point, on the same goroutine. The newest point therefore has every
+// offloaded segment, as a file or in its index.
+
+const (
+	// urgencyInterval is how often the writer considers a round before the next point is due.
+	urgencyInterval = time.Second
+	// urgentBytes of due segments start such a round.
+	urgentBytes = 256 << 20
+)
+
+// Offloading is the part of Options for streams that keep older segments only in the bucket.
+type Offloading struct {
+	Tier     *offload.Tier // nil: none
+	Segments offload.Segments
+	Shortage func() int64 // the bytes to free, so that the disk alarm is no longer near
+}
+
+var errConflict = errors.New(`another broker writes to the same prefix; stop it, and run "firemq ctl bucket take-over"`)
+
+// offloadIsUrgent is false after a failure, which the next regular attempt repeats.
+func (w *Writer) offloadIsUrgent() bool {
+	if w.o.Tier == nil || w.retryPause > 0 || w.o.Tier.Status().Paused != nil {
+		return false
+	}
+	shortage := w.o.Shortage()
+	due, _ := w.o.Segments.Due(shortage) // the attempt reports the error
+	return len(due.Names) > 0 && (shortage > 0 || due.Bytes >= urgentBytes || due.Full())
+}
+
+// attemptWithOffload returns the result of the point. The Tier gets that of the round.
+func (w *Writer) attemptWithOffload(ctx context.Context, t task) error {
+	tier := w.o.Tier
+	if tier == nil || t == writeOnly {
+		return w.attempt(ctx, t, nil)
+	}
+	due, paused := w.o.Segments.Due(w.o.Shortage())
+	if paused != nil {
+		due.Names = nil
+	}
+	err := w.attempt(ctx, t, due.Names)
+	switch _, local := errors.AsType[*readError](err); {
+	case len(due.Names) == 0:
+	case local || errors.Is(err, errOutdated): // mostly repeated at once
+		return err
+	case err != nil:
+		paused = err
+	default:
+		paused = w.session.offload(ctx, due.Names)
+	}
+	if ctx.Err() == nil {
+		tier.SetPaused(paused)
+	}
+	return err
+}
+
+func segmentPath(name string) string { return path.Join(offload.Dir, name) }
+
+// unpack gives the due segments objects of their own, which are numbered from first on. An offloaded
+// segment would otherwise keep a pack with the removed messages of other files.
+func (s *session) unpack(disk *local, due map[string]bool, first objectID) error {
+	if len(due) == 0 {
+		return nil
+	}
+	files, _ := s.uploaded.snapshot()
+	var merges []merge
+	for _, f := range disk.files {
+		if due[f.Name] {
+			merges = append(merges, planMerges(f, files[f.Name].Extents)...)
+		}
+	}
+	defer s.uploaded.replace(merges, false)
+	return s.sendMerges(disk, merges, first, uploadWorkers)
+}
+
+// offload removes the local copies of segments that the newest point has.
+func (s *session) offload(ctx context.Context, names []string) error {
+	if len(s.Tier.Losses(1)) > 0 {
+		return offload.ErrLosses
+	}
+	var files []offload.File
+	var extents []extent
+	for _, name := range names {
+		f, found := s.published[segmentPath(name)]
+		if !found { // retention was faster
+			continue
+		}
+		files = append(files, f.offloaded())
+		extents = append(extents, f.Extents...)
+	}
+	if err := s.poll(ctx); err != nil {
+		return err
+	}
+	if s.hasRival() {
+		return errConflict
+	}
+	err := inParallel(uploadWorkers, len(extents), func(i int) error {
+		e := extents[i]
+		return probe(ctx, s.Store, e.Object, e.Offset+e.Length)
+	})
+	if isUnusable(err) { // the next point uploads all such objects again
+		return errors.Join(err, s.recheck(ctx))
+	}
+	if err != nil {
+		return err
+	}
+	return s.Segments.Offload(files)
+}
+
+func (f *file) offloaded() offload.File {
+	result := offload.File{Name: path.Base(f.Name)}
+	for _, e := range f.Extents {
+		result.Extents = append(result.Extents, offload.Extent{Object: e.Object, Offset: e.Offset, Length: e.Length, Sum: e.Sum})
+	}
+	return result
+}
+
+// probe downloads the byte before end. That proves that the object still exists, and that the credentials
+// can read and decrypt it.
+func probe(ctx context.Context, store bucket.Store, key string, end int64) error {
+	return store.Get(ctx, key, end-1, 1, func(r io.Reader) error {
+		_, err := io.Copy(io.Discard, r)
+		return err
+	})
+}
+
+// verifyBucket refuses a prefix that lacks the offloaded segments, so that a stream is never split between
+// two buckets. A copy of the right prefix is accepted.
+func (o *Options) verifyBucket(ctx context.Context, h *History, owner *ownership, takeOver bool) error {
+	if o.Tier == nil {
+		return nil
+	}
+	var err error
+	newest, found := o.Tier.Index.Listing().Last()
+	familiar := !o.Tier.Moved() && slices.ContainsFunc(h.all, owner.Known.cover)
+	if found && !familiar && !takeOver {
+		e := newest.Extents[0]
+		err = probe(ctx, o.Store, e.Object, e.Offset+e.Length)
+	}
+	if isUnusable(err) {
+		err = fmt.Errorf(`this bucket does not have the offloaded stream segments, which were last seen in %s; `+
+			`correct --bucket and --bucket-endpoint, or run "firemq ctl bucket take-over" if they are lost`, o.Tier.Index.Bucket())
+		o.Tier.SetVerified(err)
+	} else if err == nil {
+		o.Tier.SetVerified(nil)
+	}
+	return err
+}
+
+// withReserve lets a write that precedes a round succeed on a full disk.
+func (o *Options) withReserve(write func() error) error {
+	if o.Tier == nil {
+		return write()
+	}
+	return o.Tier.Index.WithReserve(write)
+}
