@@ -40,12 +40,16 @@ func (q *Queue) DeliveryLimit() int64 { return q.settings.Load().Config.Delivery
 // Ignored describes the queue's arguments and policy keys that have no effect.
 func (q *Queue) Ignored() []string {
 	s := q.settings.Load()
-	return s.Ignored(q.arguments(), s.Definition)
+	ignored := s.Ignored(q.arguments(), s.Definition)
+	if q.IsStream() {
+		return append(ignored, q.stream.Ignored()...)
+	}
+	return ignored
 }
 
 // PutPolicy makes or replaces the policy of that name in its vhost and applies it at once to what
 // exists: queues over a new limit shrink, leases and expiries start. Any goroutine, no lock held.
-// Errors: NotFound (the vhost), PreconditionFailed (a cluster node is too old for one of its keys).
+// Errors: NotFound (the vhost), and those of PolicyUpdate.Put.
 func (b *Broker) PutPolicy(d PolicyDef) *Error {
 	u := NewPolicyUpdate(b)
 	if e := u.Put(d); e != nil {

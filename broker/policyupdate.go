@@ -20,6 +20,8 @@ type PolicyUpdate struct {
 
 	// Bindings are those that the caller adds between Commit and Apply.
 	Bindings []route.Binding
+	// Imported is like QueueDeclare.Imported.
+	Imported bool
 }
 
 // policiesPerRecord keeps a batch of large policies within one journal record.
@@ -31,14 +33,21 @@ func NewPolicyUpdate(b *Broker) *PolicyUpdate {
 }
 
 // Put adds the creation or replacement of a policy. Error: PreconditionFailed (a cluster node is too
-// old for one of its keys).
+// old for one of its keys, or it asks for tiered storage in vain).
 func (u *PolicyUpdate) Put(d PolicyDef) *Error {
 	var err error
 	switch {
+	case d.NeedsFormat11():
+		err = u.b.requireFormat(dataformat.Offloading)
 	case d.NeedsFormat10():
 		err = u.b.requireFormat(dataformat.RabbitMQ43)
 	case policy.SetsCompaction(d.Definition):
 		err = u.b.requireFormat(dataformat.Cleanup)
+	}
+	if d.SetsOffloading() && !u.Imported {
+		// A stored policy can still be edited after the bucket has been removed.
+		stored := u.b.Policy(d.VHost, d.Name, d.Operator).SetsOffloading()
+		err = cmp.Or(policy.CheckOffloading(nil, d.Definition, stored || HasBucket(u.b)), err)
 	}
 	if federates(d.Policy) {
 		err = cmp.Or(u.b.requireFormat(dataformat.Federation), err)

@@ -44,6 +44,8 @@ type streamPublisher struct {
 // showStream adds the figures of a stream, whose messages are not in memory.
 func showStream(q *api.Queue, s *broker.StreamCounts) {
 	q.Segments, q.FirstOffset, q.CommittedOffset, q.MaxOffsetLag = &s.Segments, &s.First, new(int64(s.Next)-1), &s.MaxLag
+	q.LocalBytes, q.OffloadedBytes = new(s.Bytes-s.OffloadedBytes), &s.OffloadedBytes
+	q.OffloadedSegments, q.FirstLocalOffset, q.ColdReadBytes = &s.OffloadedSegments, &s.FirstLocal, &s.ColdReadBytes
 	if s.Stable < s.Next {
 		q.LastStableOffset = &s.Stable
 	}

@@ -51,6 +51,7 @@ func (s *superStream) view(r *request) api.SuperStream {
 		r.includeKafkaGroups(p.Stream, &c)
 		v.Partitions = append(v.Partitions, api.Partition{
 			Name: p.Stream.Name(), BindingKey: p.Key, Messages: c.Ready, MessageBytes: c.ReadyBytes,
+			LocalBytes: c.ReadyBytes - c.Stream.OffloadedBytes, OffloadedBytes: c.Stream.OffloadedBytes,
 			Consumers: c.Consumers, MaxOffsetLag: c.Stream.MaxLag,
 		})
 		if counted[p.Stream] {
@@ -60,8 +61,10 @@ func (s *superStream) view(r *request) api.SuperStream {
 		v.PartitionCount++
 		v.Messages += c.Ready
 		v.MessageBytes += c.ReadyBytes
+		v.OffloadedBytes += c.Stream.OffloadedBytes
 		v.Consumers += c.Consumers
 		v.MaxOffsetLag = max(v.MaxOffsetLag, c.Stream.MaxLag)
 	}
+	v.LocalBytes = v.MessageBytes - v.OffloadedBytes
 	return v
 }

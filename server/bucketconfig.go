@@ -40,6 +40,7 @@ const (
 	maxBucketInterval = time.Hour
 	minBucketKeep     = time.Hour
 	maxBucketKeep     = 10 * 365 * 24 * time.Hour
+	minBucketCache    = 1 << 20
 )
 
 var bucketSettings = []Setting{
@@ -57,6 +58,11 @@ var bucketSettings = []Setting{
 		Flag: "bucket-keep", Section: "bucket", Key: "keep", Default: "24h", Arg: "duration", kind: duration,
 		Help:  "keep restore points for this much of the broker's running time, at least 1h",
 		apply: field(func(c *Config) *time.Duration { return &c.Options.Bucket.Keep }, durationWithin(minBucketKeep, maxBucketKeep)),
+	},
+	{
+		Flag: "bucket-cache", Section: "bucket", Key: "cache", Default: "64MiB", Arg: "size", kind: size,
+		Help:  "memory for reading offloaded stream segments, from 1MiB to a sixteenth of the memory limit",
+		apply: field(func(c *Config) *int64 { return &c.Options.Bucket.Cache }, parseBucketCache),
 	},
 	{
 		Flag: "bucket-endpoint", Section: "bucket", Key: "endpoint", Default: "", Arg: "url", kind: text,
@@ -100,6 +106,14 @@ var bucketSettings = []Setting{
 	},
 }
 
+func parseBucketCache(s string) (int64, error) {
+	n, err := parseSize(s)
+	if err == nil && n < minBucketCache {
+		err = fmt.Errorf("must be at least %s", formatSize(minBucketCache))
+	}
+	return n, err
+}
+
 // checkBucket rejects invalid settings of continuous backup. It makes no request.
 func (o *Options) checkBucket() error {
 	b := o.Bucket
@@ -112,6 +126,8 @@ func (o *Options) checkBucket() error {
 		return fmt.Errorf("--bucket-interval must be between %s and %s", minBucketInterval, maxBucketInterval)
 	case b.Keep != 0 && (b.Keep < minBucketKeep || b.Keep > maxBucketKeep):
 		return fmt.Errorf("--bucket-keep must be between %s and %s", minBucketKeep, maxBucketKeep)
+	case b.Cache != 0 && b.Cache < minBucketCache:
+		return errors.New("--bucket-cache must be at least 1MiB")
 	}
 	err := b.Store().Validate()
 	if err != nil {
@@ -158,7 +174,7 @@ func (c *Config) warnOfBucket() {
 	for _, s := range bucketSettings {
 		i := c.at(s.Flag)
 		// Other commands read the remaining settings from the same environment.
-		forBroker := c.values[i].source == byFlag || s.kind == duration
+		forBroker := c.values[i].source == byFlag || s.kind != text
 		if b.URL == "" && forBroker && c.values[i].text != s.Default {
 			c.Warnings = append(c.Warnings, c.place(i)+": continuous backup is off: also set --bucket")
 		}

@@ -11,6 +11,7 @@ import (
 func (m *importer) planPolicies() *broker.PolicyUpdate {
 	u := broker.NewPolicyUpdate(m.b)
 	u.Bindings = slices.Clone(m.bindings)
+	u.Imported = true
 	for _, p := range m.policies {
 		if e := u.Put(p); e != nil {
 			m.fault("%s", e.Text)

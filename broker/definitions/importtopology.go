@@ -96,7 +96,7 @@ func (m *importer) readQueue(b jsonobject.Object) {
 		m.warn("queue '%s' in vhost '%s' was skipped: type '%s' is not supported, so messages for it will not be stored and its consumers will fail", name, vhost, kind)
 		return
 	}
-	d := broker.QueueDeclare{Name: name}
+	d := broker.QueueDeclare{Name: name, Imported: true}
 	var errs [3]error
 	d.Durable, errs[0] = b.Bool("durable", true)
 	d.AutoDelete, errs[1] = b.Bool("auto_delete", false)
@@ -124,6 +124,9 @@ func (m *importer) readQueue(b jsonobject.Object) {
 	if bad != nil {
 		m.fault("queue '%s' in vhost '%s': %s", name, vhost, bad.Text)
 		return
+	}
+	if err := policy.CheckOffloading(d.Args, nil, broker.HasBucket(m.b)); err != nil {
+		m.warn("queue '%s' in vhost '%s' has an argument without effect: %v", name, vhost, err)
 	}
 	m.queues = append(m.queues, inVHost[broker.QueueDeclare]{vhost, d})
 }

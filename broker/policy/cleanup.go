@@ -15,7 +15,7 @@ const (
 
 func isRetentionKey(f table.Field) bool { return f.Name == retention || f.Name == segmentAge }
 
-// cleanupArguments are the stream arguments of data format 8. Earlier releases stored them like any
+// cleanupArguments are the stream arguments since data format 8. Earlier releases stored them like any
 // unknown argument, so Parse accepts every value, and an invalid one has no effect.
 var cleanupArguments = []argument{
 	{"x-kafka-max-decompressed-bytes", Stream, checkPositive},
@@ -30,6 +30,8 @@ var cleanupArguments = []argument{
 	{"x-" + minCompactionLag, Stream, checkNatural},
 	{"x-" + maxCompactionLag, Stream, checkPositive},
 	{"x-" + minDirtyRatio, Stream, checkRatio},
+	{"x-" + localBytes, Stream, checkLocalLimit},
+	{"x-" + localAge, Stream, checkLocalLimit},
 }
 
 func cleanupArgument(key string) *argument {
@@ -45,7 +47,7 @@ func cleanupArgument(key string) *argument {
 func CheckCleanup(args table.Table, resource string) (found bool, bad *Invalid) {
 	for _, f := range args {
 		a := cleanupArgument(f.Name)
-		if a == nil {
+		if a == nil || isLocalArgument(f) { // see CheckOffloading
 			continue
 		}
 		if reason := a.check(f.Value, args); reason != "" {

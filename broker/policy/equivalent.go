@@ -30,7 +30,7 @@ func Equivalent(current, received table.Table, resource string) (text string, ok
 	// Programs that were written for earlier releases omit these, also for a topic whose Kafka
 	// settings are now stored in them.
 	for _, f := range received {
-		if t != Stream || cleanupArgument(f.Name) == nil {
+		if t != Stream || cleanupArgument(f.Name) == nil || sameLocalLimit(current, f) {
 			continue
 		}
 		if text, ok := EquivalentArg(f.Name, current, received, resource); !ok {

@@ -60,6 +60,8 @@ func (p *Policy) Ignored() (list []string) {
 			list = append(list, f.Name+" ("+reason+")")
 		} else if _, ok := ParseAge(f.Value.Str); f.Name == "max-age" && !ok {
 			list = append(list, f.Name+" ("+invalidAge+")")
+		} else if isLocalKey(f) && checkLocalLimit(f.Value, nil) != "" {
+			list = append(list, f.Name+" (invalid value)")
 		} else if p.rabbitMQ && isRetentionKey(f) {
 			list = append(list, f.Name+" (the policy was imported from RabbitMQ; delete it and set it again)")
 		}

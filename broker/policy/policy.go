@@ -104,6 +104,8 @@ var settings = []setting{
 	{minCompactionLag, streams, false, atLeast(0), "minimum compaction lag"},
 	{maxCompactionLag, streams, false, atLeast(1), "maximum compaction lag"},
 	{minDirtyRatio, streams, false, passes(checkRatio), "dirty ratio"},
+	{localBytes, streams, true, atLeast(0), "local retention size"},
+	{localAge, streams, true, atLeast(0), "local retention time"},
 	{"initial-cluster-size", streams | Exchanges, false, atLeast(1), "cluster size"},
 	{"alternate-exchange", everything, false, isString, "alternate exchange name"},
 	{FederationUpstream, everything, false, anyValue, ""}, // see checkFederation
@@ -188,7 +190,7 @@ func build(name string, patternField, definition, priority, applyTo table.Value,
 	}
 	p.fits = everything
 	for _, f := range p.Definition {
-		if imported && (f.Name == "queue-version" || f.Name == "stream-filter-size-bytes" || isRetentionKey(f)) {
+		if imported && (f.Name == "queue-version" || f.Name == "stream-filter-size-bytes" || isRetentionKey(f) || isLocalKey(f)) {
 			p.rabbitMQ = true // there, these keys do not restrict the queue type
 			continue
 		}
@@ -226,7 +228,7 @@ func checkDefinition(v table.Value, operator, allowUnknown bool) string {
 			twice = append(twice, binary(f.Name))
 		}
 		switch s := settingOf(f.Name, operator); {
-		case s == nil || allowUnknown && isRetentionKey(f):
+		case s == nil || allowUnknown && (isRetentionKey(f) || isLocalKey(f)):
 			unknown = append(unknown, "{"+binary(f.Name)+","+term(f.Value)+"}")
 		case !s.good(f.Value) && complaint == "":
 			complaint = term(f.Value) + " is not a valid " + s.name

@@ -140,7 +140,7 @@ var arrows = map[string][]string{
 	"internal/frames/kafka/kafkatest":   {"internal/must"},
 	"session/kafka/internal/assignor":   {},
 	"session/kafka/internal/kafkagroup": {"session/kafka/internal/assignor", "broker", "internal/frames/kafka"},
-	"session/kafka":                     {"internal/dataformat", "internal/monotonic", "broker", "broker/auth", "broker/message", "frames/table", "internal/flow", "internal/frames/kafka", "session/kafka/internal/kafkagroup", "pool", "session", "session/internal/driver"},
+	"session/kafka":                     {"internal/dataformat", "internal/monotonic", "broker", "broker/auth", "broker/message", "broker/policy", "frames/table", "internal/flow", "internal/frames/kafka", "session/kafka/internal/kafkagroup", "pool", "session", "session/internal/driver"},
 	"internal/frames/stream":            {"internal/frames/chunk"},
 	"session/stream":                    {"internal/monotonic", "broker", "broker/auth", "broker/message", "frames/table", "internal/frames/chunk", "session/internal/driver", "internal/flow", "internal/frames/stream", "route", "session"},
 	"loop":                              {"internal/admission", "internal/monotonic", "internal/forwarded", "internal/websocket", "pool", "internal/procs", "internal/urgency"},

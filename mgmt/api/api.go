@@ -153,6 +153,12 @@ type Queue struct {
 	FirstOffset     *uint64 `json:"first_offset,omitempty"`
 	CommittedOffset *int64  `json:"committed_offset,omitempty"`
 	MaxOffsetLag    *uint64 `json:"max_offset_lag,omitempty"`
+	// Only a stream has the next five fields. The first two add up to MessageBytes.
+	LocalBytes        *int64  `json:"local_bytes,omitempty"`
+	OffloadedBytes    *int64  `json:"offloaded_bytes,omitempty"`
+	OffloadedSegments *int    `json:"offloaded_segments,omitempty"` // a part of Segments
+	FirstLocalOffset  *uint64 `json:"first_local_offset,omitempty"`
+	ColdReadBytes     *int64  `json:"cold_read_bytes,omitempty"` // since the broker's start
 	// KafkaConsumers is the part of Consumers that are members of Kafka groups.
 	KafkaConsumers int `json:"kafka_consumers,omitempty"`
 	// LastStableOffset is the first offset of a stream's oldest open Kafka transaction, if it has one.

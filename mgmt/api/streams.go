@@ -28,6 +28,8 @@ type SuperStream struct {
 	PartitionCount int         `json:"partition_count"`
 	Messages       int         `json:"messages"`
 	MessageBytes   int64       `json:"message_bytes"`
+	LocalBytes     int64       `json:"local_bytes"`
+	OffloadedBytes int64       `json:"offloaded_bytes"`
 	Consumers      int         `json:"consumers"`
 	MaxOffsetLag   uint64      `json:"max_offset_lag"`
 	Partitions     []Partition `json:"partitions"` // in partition order
@@ -35,12 +37,14 @@ type SuperStream struct {
 
 // Partition is one stream of a SuperStream.
 type Partition struct {
-	Name         string `json:"name"`
-	BindingKey   string `json:"binding_key"`
-	Messages     int    `json:"messages"`
-	MessageBytes int64  `json:"message_bytes"`
-	Consumers    int    `json:"consumers"`
-	MaxOffsetLag uint64 `json:"max_offset_lag"`
+	Name           string `json:"name"`
+	BindingKey     string `json:"binding_key"`
+	Messages       int    `json:"messages"`
+	MessageBytes   int64  `json:"message_bytes"`
+	LocalBytes     int64  `json:"local_bytes"`
+	OffloadedBytes int64  `json:"offloaded_bytes"`
+	Consumers      int    `json:"consumers"`
+	MaxOffsetLag   uint64 `json:"max_offset_lag"`
 }
 
 // StreamCompaction is the state of a stream's log compaction.

@@ -1,6 +1,6 @@
 // The keys of policy definitions. A test compares these lists with the broker's.
 const OPERATOR_KEYS = `delayed-retry-backoff delayed-retry-jitter delayed-retry-max delayed-retry-min delayed-retry-type
-  delivery-limit expires max-in-memory-bytes max-in-memory-length max-length
+  delivery-limit expires local-retention-bytes local-retention-ms max-in-memory-bytes max-in-memory-length max-length
   max-length-bytes message-ttl overflow queue-version target-group-size`;
 const OTHER_KEYS = `alternate-exchange cache-size cache-ttl consumer-timeout dead-letter-exchange
   dead-letter-routing-key dead-letter-strategy deduplication-by expire-anywhere initial-cluster-size

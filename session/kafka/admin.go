@@ -116,7 +116,7 @@ func (s *Session) describeLogDirs(r *kmsg.DescribeLogDirsRequest) {
 				dir.Topics = append(dir.Topics, kmsg.DescribeLogDirsResponseDirTopic{Topic: t.Topic})
 			}
 			last := &dir.Topics[len(dir.Topics)-1]
-			last.Partitions = append(last.Partitions, kmsg.DescribeLogDirsResponseDirTopicPartition{Partition: *index, Size: q.Stream().Bytes()})
+			last.Partitions = append(last.Partitions, kmsg.DescribeLogDirsResponseDirTopicPartition{Partition: *index, Size: q.Stream().LocalBytes()})
 			items++
 		}, func() {
 			s.respondBuilt(items, &kmsg.DescribeLogDirsResponse{Dirs: []kmsg.DescribeLogDirsResponseDir{dir}}, nil)

@@ -55,6 +55,7 @@ func (s *Session) brokerConfigs(withSynonyms bool) []config {
 		newConfig("default.replication.factor", strconv.Itoa(s.nodes()), kmsg.ConfigTypeInt),
 		newConfig("delete.topic.enable", "true", kmsg.ConfigTypeBoolean),
 		newConfig("num.partitions", strconv.Itoa(s.opt.Partitions), kmsg.ConfigTypeInt),
+		newConfig("remote.log.storage.system.enable", strconv.FormatBool(broker.HasBucket(s.b)), kmsg.ConfigTypeBoolean),
 	}
 	list = append(list, s.coordinatorConfigs()...)
 	for i := range settings {
@@ -173,47 +174,67 @@ func changeList(list, items string, add bool) string {
 	return strings.Join(slices.DeleteFunc(kept, func(item string) bool { return slices.Contains(named, item) }), ",")
 }
 
-// planConfigs validates changes and returns the stream arguments that they set or remove. With
-// replace, the settings that they omit return to their defaults. Any goroutine may call it.
-func (s *Session) planConfigs(current topicSettings, changes []configChange, replace bool) (map[string]string, *wire.Error) {
-	values := map[*setting]string{}
+// configPlan is a change of a topic's settings.
+type configPlan struct {
+	s       *Session
+	current topicSettings
+	values  map[string]string // of the changed settings; "" for the default
+
+	arguments       map[string]string // of the streams; "" removes one
+	deleteOffloaded bool
+}
+
+// result returns the value of a setting after the change.
+func (p *configPlan) result(name string) string {
+	c := findSetting(name)
+	value, changed := p.values[name]
+	if !changed {
+		value, _ = p.s.valueOf(p.current, c)
+	}
+	return cmp.Or(value, c.initial)
+}
+
+func (p *configPlan) number(name string) int64 {
+	n, _ := strconv.ParseInt(p.result(name), 10, 64)
+	return n
+}
+
+// planConfigs validates changes. With replace, the settings that they omit return to their defaults.
+// The plan is empty after an error. Any goroutine may call it.
+func (s *Session) planConfigs(current topicSettings, changes []configChange, replace bool) (configPlan, *wire.Error) {
+	p := configPlan{s: s, current: current, values: map[string]string{}, arguments: map[string]string{}}
 	for _, change := range changes {
 		c := findSetting(change.name)
 		if c == nil && change.op == kmsg.IncrementalAlterConfigOpDelete {
 			continue
 		}
 		if c == nil {
-			return nil, wire.Errorf(wire.InvalidConfig, "unknown topic setting %.64q; use the name of a topic setting of Kafka 4", change.name)
+			return configPlan{}, wire.Errorf(wire.InvalidConfig, "unknown topic setting %.64q; use the name of a topic setting of Kafka 4", change.name)
 		}
 		var e *wire.Error
-		values[c], e = s.changedValue(current, c, change)
+		p.values[c.name], e = s.changedValue(current, c, change)
 		if e != nil {
-			return nil, e
+			return configPlan{}, e
 		}
 	}
-	arguments := map[string]string{}
 	for i := range settings {
 		c := &settings[i]
-		if _, named := values[c]; !named && !replace {
+		value, named := p.values[c.name]
+		if !named && !replace {
 			continue
 		}
-		if e := s.setArguments(arguments, c, values[c]); e != nil {
-			return nil, e
+		p.values[c.name] = value
+		if e := s.setArguments(p.arguments, c, value); e != nil {
+			return configPlan{}, e
 		}
 	}
-	result := func(name string) int64 {
-		c := findSetting(name)
-		value, named := values[c]
-		if !named && !replace {
-			value, _ = s.valueOf(current, c)
-		}
-		n, _ := strconv.ParseInt(cmp.Or(value, c.initial), 10, 64)
-		return n
+	if least, most := p.number(minLag), p.number(maxLag); least > most {
+		return configPlan{}, wire.Errorf(wire.InvalidConfig, "%s of %d exceeds %s of %d; change one of them", minLag, least, maxLag, most)
 	}
-	if least, most := result(minLag), result(maxLag); least > most {
-		return nil, wire.Errorf(wire.InvalidConfig, "%s of %d exceeds %s of %d; change one of them", minLag, least, maxLag, most)
+	if e := p.planTiering(); e != nil {
+		return configPlan{}, e
 	}
-	return arguments, nil
+	return p, nil
 }
 
 // alteration is the part of a request that concerns one resource.
@@ -246,7 +267,7 @@ func (a *alteration) check() *wire.Error {
 // alter applies all changes of a resource or none. It belongs to a step of a walk; see changeTopic.
 func (s *Session) alter(a *alteration, validateOnly bool, done func(*wire.Error)) {
 	var t *broker.KafkaTopic
-	var arguments map[string]string
+	var plan configPlan
 	e := a.check()
 	if e == nil && a.kind == kmsg.ConfigResourceTypeGroupConfig {
 		done(s.alterGroup(a, validateOnly))
@@ -256,19 +277,25 @@ func (s *Session) alter(a *alteration, validateOnly bool, done func(*wire.Error)
 		t, e = s.topic(a.name, auth.Configure)
 	}
 	if e == nil {
-		arguments, e = s.planConfigs(settingsOf(t), a.changes, a.replace)
+		plan, e = s.planConfigs(settingsOf(t), a.changes, a.replace)
 	}
-	if e != nil || validateOnly || len(arguments) == 0 {
+	if e != nil || validateOnly || len(plan.arguments) == 0 {
 		done(e)
 		return
 	}
 	// The plan depends on the current settings, which another client may change before this one's turn.
 	var invalid *wire.Error
 	replan := func(current *broker.KafkaTopic) map[string]string {
-		arguments, invalid = s.planConfigs(settingsOf(current), a.changes, a.replace)
-		return arguments
+		t = current
+		plan, invalid = s.planConfigs(settingsOf(current), a.changes, a.replace)
+		return plan.arguments
 	}
-	s.changeTopic(s.conn.PlanAlterKafkaTopic(t, replan), func(e *wire.Error) { done(cmp.Or(e, invalid)) })
+	s.changeTopic(s.conn.PlanAlterKafkaTopic(t, replan), func(e *wire.Error) {
+		if e == nil && plan.deleteOffloaded {
+			e = s.deleteOffloaded(t)
+		}
+		done(cmp.Or(e, invalid))
+	})
 }
 
 // replaceConfigs resets the settings that the request omits.

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/policy"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 )
 
@@ -24,7 +25,7 @@ type setting struct {
 	initial string // the default, in the form that syntax returns
 	syntax  syntax
 
-	// argument implements the setting. Without one, a value is only stored and reported.
+	// argument implements the setting. Without one, a value is only stored and reported, except in tiered.go.
 	argument string
 	// released means that all nodes know the argument during a rolling upgrade.
 	released bool
@@ -72,8 +73,8 @@ var settings = []setting{
 	{name: "follower.replication.throttled.replicas", syntax: replicaList},
 	{name: "index.interval.bytes", synonym: "log.index.interval.bytes", initial: "4096", syntax: intWithin(0, math.MaxInt32)},
 	{name: "leader.replication.throttled.replicas", syntax: replicaList},
-	{name: "local.retention.bytes", synonym: "log.local.retention.bytes", initial: "-2", syntax: longFrom(-2)},
-	{name: "local.retention.ms", synonym: "log.local.retention.ms", initial: "-2", syntax: longFrom(-2)},
+	{name: localBytes, synonym: "log.local.retention.bytes", initial: "-2", syntax: longFrom(-2)},
+	{name: localMillis, synonym: "log.local.retention.ms", initial: "-2", syntax: longFrom(-2)},
 	{name: maxLag, synonym: "log.cleaner.max.compaction.lag.ms", initial: unlimited, syntax: longFrom(1), argument: "max-compaction-lag-ms"},
 	{
 		name: "max.decompressed.message.bytes", synonym: "max.decompressed.message.bytes", initial: strconv.Itoa(maxRecord),
@@ -98,9 +99,9 @@ var settings = []setting{
 	{name: "preallocate", synonym: "log.preallocate", initial: "false", syntax: boolean},
 	{name: "remote.copy.lag.bytes", synonym: "log.remote.copy.lag.bytes", initial: "-1", syntax: longFrom(-1)},
 	{name: "remote.copy.lag.ms", synonym: "log.remote.copy.lag.ms", initial: "0", syntax: longFrom(-1)},
-	{name: "remote.log.copy.disable", initial: "false", syntax: boolean},
-	{name: "remote.log.delete.on.disable", initial: "false", syntax: boolean},
-	{name: "remote.storage.enable", initial: "false", syntax: boolean, unsupported: "FireMQ does not support tiered storage"},
+	{name: copyDisable, initial: "false", syntax: boolean},
+	{name: deleteOnDisable, initial: "false", syntax: boolean},
+	{name: remoteStorage, initial: "false", syntax: boolean},
 	{name: "retention.bytes", synonym: "log.retention.bytes", initial: "-1", syntax: longFrom(math.MinInt64), argument: "max-length-bytes", released: true, inRabbitMQ: true},
 	{name: retentionMillis, synonym: "log.retention.ms", initial: "-1", syntax: longFrom(-1), argument: "retention-ms"},
 	// Kafka's minimum is 1 MiB, but released builds accept less.
@@ -136,25 +137,27 @@ func (s *Session) defaultOf(c *setting) string {
 
 // topicSettings reads the settings of a topic from its first stream. The zero value has the defaults.
 type topicSettings struct {
-	stream streamSettings
-	limits map[string]broker.StreamLimit
+	stream    streamSettings
+	limits    map[string]broker.StreamLimit
+	offloaded bool // a partition has records that are only in the bucket
 }
 
 // streamSettings is one version of a stream's arguments and policies.
 type streamSettings interface {
 	Argument(key string) string
 	PolicyValue(key string) string
+	Offloading(changes map[string]string) policy.Offloading
 }
 
 func settingsOf(t *broker.KafkaTopic) topicSettings {
 	s := t.Online()[0].Stream().Settings()
-	return topicSettings{s, s.Limits()}
+	return topicSettings{s, s.Limits(), slices.ContainsFunc(t.Partitions, hasOffloaded)}
 }
 
 // defaultsOf returns the settings that apply when a client deletes the topic's own.
 func defaultsOf(t *broker.KafkaTopic) topicSettings {
 	s := t.Online()[0].Stream().Settings().Defaults()
-	return topicSettings{s, s.Limits()}
+	return topicSettings{stream: s, limits: s.Limits()}
 }
 
 // valueOf returns the value that is in effect, which may come from a policy. own reports whether the
@@ -164,6 +167,9 @@ func (s *Session) valueOf(t topicSettings, c *setting) (value string, own bool) 
 		return s.defaultOf(c), false
 	}
 	value, own = s.storedValue(t.stream, c)
+	if effective := s.tieredValue(t, c); effective != "" {
+		return effective, own
+	}
 	limit, isLimit := t.limits[c.argument]
 	if c.name == retentionMillis {
 		limit, isLimit = t.limits[maxAge], true
@@ -195,11 +201,15 @@ func (s *Session) inheritedValue(t topicSettings, c *setting) string {
 	if c.name != segmentMillis {
 		return ""
 	}
-	policy, _ := s.valueOf(t, findSetting(cleanupPolicy))
-	if strings.Contains(policy, "compact") || t.stream.Argument("retention-ms")+t.stream.PolicyValue("retention-ms") != "" {
+	if s.compacts(t) || t.stream.Argument("retention-ms")+t.stream.PolicyValue("retention-ms") != "" {
 		return defaultSegmentAge
 	}
 	return ""
+}
+
+func (s *Session) compacts(t topicSettings) bool {
+	cleanup, _ := s.valueOf(t, findSetting(cleanupPolicy))
+	return strings.Contains(cleanup, "compact")
 }
 
 // storedValue reverses setArguments. Clients of other protocols can declare any arguments, so it

@@ -147,10 +147,11 @@ func (s *Session) planTopic(t *kmsg.CreateTopicsRequestTopic, view clusterView, 
 	default:
 		e = checkPartitions(0, partitions, budget)
 	}
+	var plan configPlan
 	if e == nil {
-		arguments, e = s.planConfigs(topicSettings{}, lastChanges(t.Configs), false)
+		plan, e = s.planConfigs(topicSettings{}, lastChanges(t.Configs), false)
 	}
-	maps.DeleteFunc(arguments, func(_, value string) bool { return value == "" })
+	maps.DeleteFunc(plan.arguments, func(_, value string) bool { return value == "" })
 	if e != nil {
 		return 0, nil, e
 	}
@@ -159,7 +160,7 @@ func (s *Session) planTopic(t *kmsg.CreateTopicsRequestTopic, view clusterView, 
 	if refusal != nil && s.findTopic(t.Topic) != nil { // another client has just created it
 		return 0, nil, topicExists(t.Topic)
 	}
-	return partitions, arguments, s.topicError(refusal)
+	return partitions, plan.arguments, s.topicError(refusal)
 }
 
 // lastChanges returns the last value of each setting, and at least one unknown name if there is any.

@@ -18,6 +18,7 @@ var (
 		"x-expires": table.Int64, "x-message-ttl": table.Int64, "x-max-priority": table.Int64,
 		"x-max-length": table.Int64, "x-max-length-bytes": table.Int64, "x-delivery-limit": table.Int64,
 		"x-stream-max-segment-size-bytes": table.Int64, "x-stream-filter-size-bytes": table.Int64,
+		"x-local-retention-bytes": table.Int64, "x-local-retention-ms": table.Int64,
 		"x-single-active-consumer": table.Bool,
 	}
 	consumerArguments = map[string]table.Kind{

@@ -121,7 +121,7 @@ func Decode[L any](record []byte) (*Change[L], error) {
 		return nil, fmt.Errorf("topology record '%s' without a policy", c.Op)
 	case c.Op == OpPutPolicy:
 		p := c.Policy
-		p.compiled, err = policy.Restore(p.Name, p.Pattern, args, p.Priority, p.ApplyTo, p.Operator, p.RabbitMQ)
+		p.compiled, err = policy.Restore(p.Name, p.Pattern, args, p.Priority, p.ApplyTo, p.Operator, p.RabbitMQ && !p.Native)
 		if err != nil {
 			return nil, fmt.Errorf("topology record: policy '%s': %w", p.Name, err)
 		}

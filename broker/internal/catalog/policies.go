@@ -29,6 +29,9 @@ type PolicyChange struct {
 	ApplyTo  string `json:"apply_to,omitempty"`
 	Priority int64  `json:"priority,omitempty"`
 	RabbitMQ bool   `json:"rabbitmq,omitempty"` // see policy.FromRabbitMQ
+	// Native cancels RabbitMQ. An earlier release then accepts the keys that it does not know, and can
+	// replay the record while the directory still has its format.
+	Native bool `json:"native,omitempty"`
 
 	compiled *policy.Policy // nil for a deletion
 }
@@ -37,7 +40,7 @@ type PolicyChange struct {
 func PutPolicy(d PolicyDef) *PolicyChange {
 	return &PolicyChange{
 		Name: d.Name, Operator: d.Operator, Pattern: d.Pattern, ApplyTo: d.ApplyTo, Priority: d.Priority,
-		RabbitMQ: d.RabbitMQSemantics(), compiled: d.Policy,
+		RabbitMQ: d.RabbitMQSemantics() || d.NeedsFormat11(), Native: d.NeedsFormat11(), compiled: d.Policy,
 	}
 }
 

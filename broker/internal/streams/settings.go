@@ -105,9 +105,8 @@ func (s *Stream) resolve(d Declaration) (*Settings, stream.Config) {
 	if c.Retention > 0 || n.Compacts { // both act on closed segments
 		c.SegmentAge = cmp.Or(c.SegmentAge, stream.DefaultSegmentAge)
 	}
-	local := stream.LocalRetention{Bytes: number(d.Args, "x-local-retention-bytes"), Age: number(d.Args, "x-local-retention-ms")}
-	if local.Bytes >= 0 || local.Age >= 0 {
-		c.Local = &local
+	if o := d.Offloading(nil); o.Enabled && !o.Suspended {
+		c.Local = &stream.LocalRetention{Bytes: o.Bytes, Age: o.Age}
 	}
 	if n.Compacts {
 		s.configureCompaction(&c, n.cleanup)

@@ -16,11 +16,12 @@ import (
 
 // Host is what all streams of a broker share. It is immutable.
 type Host struct {
-	Logs    *stream.Set
-	Durable bool
-	Codecs  *[256]message.Codec
-	Now     func() int64 // Unix ms
-	Logger  *slog.Logger
+	Logs      *stream.Set
+	Durable   bool
+	HasBucket bool
+	Codecs    *[256]message.Codec
+	Now       func() int64 // Unix ms
+	Logger    *slog.Logger
 	// Format returns the newest data format that may be written. It can rise at any time.
 	Format func() int
 	// OnReadError counts a failed read from disk.
