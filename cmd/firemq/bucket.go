@@ -71,7 +71,9 @@ func newBucketVerify(t terminal) *cobra.Command {
 		Short: "Check that the restore points are intact",
 		Long: `Verify downloads the objects of all restore points and checks their checksums. With --at or --writer
 it checks only the point that "firemq restore" would select. The exit status is 1 if a point is
-damaged, or if the bucket has none.`,
+damaged, or if the bucket has none.
+
+The check includes offloaded stream segments, so without --quick it downloads whole streams.`,
 		Example: "  firemq bucket verify s3://acme/mq --quick",
 	}
 	var choice pointChoice
@@ -98,6 +100,9 @@ damaged, or if the bucket has none.`,
 	})
 }
 
+var errOffloadedDamage = errors.New(`offloaded stream segments are damaged or missing, and the broker has no other copy; ` +
+	`restore their objects, or run "firemq ctl acknowledge-losses" when the broker reports them`)
+
 // reportVerified returns an error if the report has damage.
 func reportVerified(t terminal, checked []points.ID, r points.Report, o points.VerifyOptions, asJSON bool) error {
 	broken := map[points.ID]bool{}
@@ -112,6 +117,8 @@ func reportVerified(t terminal, checked []points.ID, r points.Report, o points.V
 	}
 	var damage error
 	switch {
+	case len(r.Offloaded) > 0:
+		damage = errOffloadedDamage
 	case len(r.Broken)+len(r.Problems) == 0:
 	case o.Only != nil:
 		damage = errors.New("the point is damaged: verify without --at and --writer to find an intact point")
@@ -124,6 +131,7 @@ func reportVerified(t terminal, checked []points.ID, r points.Report, o points.V
 		return errors.Join(damage, json.NewEncoder(t.out).Encode(map[string]any{
 			"points": r.Points, "objects": r.Objects, "bytes": r.Bytes, "quick": o.Quick,
 			"problems": append([]string{}, r.Problems...), "damaged": pointsJSON(r.Broken), "newest_intact": newest,
+			"offloaded_problems": append([]string{}, r.Offloaded...), "acknowledged_losses": r.Acknowledged,
 		}))
 	}
 	method := "checksums"
@@ -131,14 +139,19 @@ func reportVerified(t terminal, checked []points.ID, r points.Report, o points.V
 		method = "sizes"
 	}
 	fmt.Fprintf(t.out, "Checked %s and the %s of %s (%s).\n", count(r.Points, "point"), method, count(r.Objects, "object"), byteSize(r.Bytes))
-	for _, problem := range r.Problems {
+	for _, problem := range slices.Concat(r.Problems, r.Offloaded) {
 		fmt.Fprintln(t.out, "DAMAGE", printable(problem))
+	}
+	if r.Acknowledged > 0 {
+		fmt.Fprintf(t.out, "NOTE the loss of %s of offloaded segments was acknowledged\n", count(r.Acknowledged, "object"))
 	}
 	if damage == nil {
 		fmt.Fprintln(t.out, "No damage.")
 	}
-	if len(r.Broken) > 0 {
+	if len(r.Broken) > 0 && len(r.Offloaded) == 0 { // an offloaded segment has no other copy
 		fmt.Fprintln(t.out, `To get an intact new point, delete the damaged objects and run "firemq ctl bucket sync".`)
+	}
+	if len(r.Broken) > 0 {
 		fmt.Fprintln(t.out, "These points cannot be restored:")
 		all := slices.Concat(intact, r.Broken) // checked lacks the points that follow a missing one
 		slices.SortStableFunc(all, func(a, b points.ID) int { return cmp.Compare(a.Sequence, b.Sequence) })
@@ -200,7 +213,7 @@ func addBucketSettings(flags *pflag.FlagSet) {
 	var settings pflag.FlagSet
 	addSettings(&settings)
 	settings.VisitAll(func(f *pflag.Flag) {
-		access := strings.HasPrefix(f.Name, "bucket-") && f.Name != "bucket-interval" && f.Name != "bucket-keep"
+		access := strings.HasPrefix(f.Name, "bucket-") && !slices.Contains([]string{"bucket-interval", "bucket-keep", "bucket-cache"}, f.Name)
 		f.Hidden = !access && f.Name != "config"
 	})
 	flags.SortFlags = false

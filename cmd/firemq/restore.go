@@ -20,10 +20,10 @@ import (
 const maxCountedBytes = 256 << 20
 
 type restoreCommand struct {
-	t                 terminal
-	data              string
-	choice            pointChoice
-	takeOver, ifEmpty bool
+	t                           terminal
+	data                        string
+	choice                      pointChoice
+	takeOver, download, ifEmpty bool
 }
 
 func newRestore(t terminal) *cobra.Command {
@@ -39,7 +39,7 @@ FILE is an archive from "firemq ctl backup", or - for standard input. It takes o
 
 URL is a continuous backup, as s3://BUCKET/PREFIX or file:///PATH. The bucket's settings come from
 the same flags, environment and configuration file as the broker's. Without --take-over, restore
-only reads the bucket.
+only reads the bucket. Offloaded stream segments stay there, unless you add --download.
 
 The result is a standalone directory. "firemq cluster init" converts it for a cluster.`,
 		Example: `  firemq restore backup.tar --data /var/lib/firemq
@@ -52,6 +52,7 @@ The result is a standalone directory. "firemq cluster init" converts it for a cl
 	f.Var(&settingFlag{kind: "directory"}, "data", "new or empty data `directory`")
 	r.choice.addFlags(f)
 	f.BoolVar(&r.takeOver, "take-over", false, "make the directory the bucket's owner, to replace a broker that is lost")
+	f.BoolVar(&r.download, "download", false, "also download offloaded stream segments, so that the directory needs no bucket")
 	f.BoolVar(&r.ifEmpty, "if-empty", false, "succeed without a change if the directory has data, or the bucket has no restore points")
 	addBucketSettings(f)
 	return c
@@ -101,20 +102,31 @@ func (r *restoreCommand) fromBucket(ctx context.Context, url string, h *points.H
 	}
 	if err == nil {
 		meter := newMeter(ctx, r.t, "Restoring", nil, 0)
-		err = h.Restore(ctx, p, r.data, points.RestoreOptions{TakeOver: r.takeOver, Progress: meter.update})
+		err = h.Restore(ctx, p, r.data, points.RestoreOptions{TakeOver: r.takeOver, Download: r.download, Progress: meter.update})
 		meter.end()
 	}
 	if err != nil {
 		return fmt.Errorf("%s was not restored: %w", url, cmp.Or(context.Cause(ctx), err))
 	}
-	fmt.Fprintf(r.t.out, "Restored the point of %s (%s) to %s.\n", pointTime(p.ID.Time), byteSize(p.Size()), r.data)
-	if p.Size() <= maxCountedBytes {
+	size := p.Size()
+	segments, offloaded := p.Offloaded()
+	if r.download {
+		size, segments = size+offloaded, 0
+	}
+	fmt.Fprintf(r.t.out, "Restored the point of %s (%s) to %s.\n", pointTime(p.ID.Time), byteSize(size), r.data)
+	if size <= maxCountedBytes {
 		err = reportRestored(r.t, r.data, "It has ", "")
 	} else {
 		fmt.Fprintf(r.t.out, "To count its queues and messages, run: firemq doctor --data %s\n", r.data)
 	}
-	next := `The bucket was not changed. For a drill, start a broker with --no-links and without --bucket.
-To replace the original broker, start it with --bucket and run "firemq ctl bucket take-over".`
+	next := "The bucket was not changed. For a drill, start a broker with --no-links and without --bucket.\n"
+	if segments > 0 {
+		fmt.Fprintf(r.t.out, "Left in the bucket: %s (%s). A broker needs --bucket to read them.\n", count(segments, "offloaded stream segment"), byteSize(offloaded))
+		next = `The bucket was not changed. For a drill, start a broker with --no-links and --bucket. It is a guest, and can
+read those segments only as long as the bucket's owner keeps them. --download makes an independent copy.
+`
+	}
+	next += `To replace the original broker, start it with --bucket and run "firemq ctl bucket take-over".`
 	if r.takeOver {
 		next = `The directory now owns the bucket. Keep the original broker stopped, and start this one with --bucket.
 For a cluster, run "firemq cluster init" first.`

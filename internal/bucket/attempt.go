@@ -159,3 +159,58 @@ func (d *download) Read(p []byte) (n int, _ error) {
 	d.err = d.wait(stallTimeout)
 	return 0, cmp.Or(d.err, io.EOF)
 }
+
+// listBatch bounds the objects that a listing holds in memory.
+const listBatch = 4000
+
+// listing passes objects from the attempt's goroutine to the caller of List.
+type listing struct {
+	*attempt
+	after   string
+	batch   []Object // owned by the attempt's goroutine
+	batches chan []Object
+	visited chan struct{} // the backend waits for it, because its progress would start the watchdog
+}
+
+func (l *listing) add(o Object) {
+	if o.Key > l.after { // some stores ignore it
+		l.batch = append(l.batch, o)
+	}
+	if len(l.batch) == listBatch {
+		l.flush()
+	}
+}
+
+func (l *listing) flush() {
+	slices.SortFunc(l.batch, func(a, b Object) int { return cmp.Compare(a.Key, b.Key) })
+	select {
+	case l.batches <- slices.Compact(l.batch): // some stores repeat a key on the next page
+	case <-l.ctx.Done():
+	}
+	l.batch = nil
+	select {
+	case <-l.visited:
+	case <-l.ctx.Done():
+	}
+}
+
+func (l *listing) visitAll(visit func(Object) error) error {
+	for {
+		l.watchdog.Reset(stallTimeout)
+		select {
+		case <-l.ctx.Done():
+			return l.wait(stallTimeout)
+		case batch := <-l.batches:
+			l.watchdog.Stop()
+			for i := 0; i < len(batch) && l.ctx.Err() == nil; i++ {
+				if err := visit(batch[i]); err != nil {
+					return err
+				}
+			}
+		}
+		select {
+		case l.visited <- struct{}{}:
+		case <-l.ctx.Done():
+		}
+	}
+}

@@ -18,8 +18,8 @@ type Store interface {
 	ranged.Getter
 	// Put creates an object, which appears complete or not at all.
 	Put(ctx context.Context, key string, body Body) error
-	// List visits each object directly in dir, such as "points/", once and in any order. It omits the
-	// keys up to and including after. It returns nil only if the listing is complete.
+	// List visits each object directly in dir, such as "points/", in any order and possibly repeatedly.
+	// It omits the keys up to and including after. It returns nil only if the listing is complete.
 	List(ctx context.Context, dir, after string, visit func(Object) error) error
 	// Delete removes an object. A missing object is no error.
 	Delete(ctx context.Context, key string) error

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -55,7 +54,7 @@ type backend interface {
 	put(a *attempt, key string, body Body, content io.Reader) error
 	// get returns the object from offset on, after checking that it has length more bytes.
 	get(a *attempt, key string, offset, length int64) (io.ReadCloser, error)
-	list(a *attempt, dir, after string) ([]Object, error)
+	list(a *attempt, dir, after string, found func(Object)) error
 	delete(a *attempt, key string) error
 	// advice says what to check after a timeout.
 	advice() string
@@ -167,35 +166,22 @@ func (c *Client) Get(ctx context.Context, key string, offset, length int64, read
 	})
 }
 
-// List implements Store. It reads the whole listing first, so that a retry visits no object twice.
+// List implements Store. A retry starts again, because some stores do not list in the order of the keys.
 func (c *Client) List(ctx context.Context, dir, after string, visit func(Object) error) error {
-	var objects []Object
-	err := c.retry(ctx, "list", dir, &c.lists, func(a *attempt) error {
-		var found []Object // an abandoned attempt can still set it
-		err := a.run(func() (err error) {
-			found, err = c.backend.list(a, dir, after)
+	return c.retry(ctx, "list", dir, &c.lists, func(a *attempt) error {
+		l := &listing{attempt: a, after: after, batches: make(chan []Object), visited: make(chan struct{})}
+		err := a.start(c.slots, func() error {
+			err := c.backend.list(a, dir, after, l.add)
+			if err == nil {
+				l.flush()
+			}
 			return err
 		})
-		if err == nil {
-			objects = found
-		}
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	// Some stores ignore "after", or repeat a key on the next page.
-	slices.SortFunc(objects, func(a, b Object) int { return strings.Compare(a.Key, b.Key) })
-	for _, object := range objects {
-		if object.Key <= after || ctx.Err() != nil {
-			continue
-		}
-		after = object.Key
-		if err := visit(object); err != nil {
+		if err != nil {
 			return err
 		}
-	}
-	return ctx.Err()
+		return l.visitAll(visit)
+	})
 }
 
 // Delete implements Store.

@@ -122,23 +122,23 @@ func (d *directory) get(_ *attempt, key string, offset, length int64) (_ io.Read
 	return f, nil
 }
 
-func (d *directory) list(a *attempt, dir, after string) (objects []Object, err error) {
+func (d *directory) list(a *attempt, dir, after string, found func(Object)) (err error) {
 	defer explainFile(&err)
 	f, err := d.open(path.Clean(dir))
 	if errors.Is(err, ErrNotFound) {
-		return nil, nil
+		return nil
 	}
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer f.Close()
 	for a.ctx.Err() == nil {
 		entries, err := f.ReadDir(1)
 		if err == io.EOF {
-			return objects, nil
+			return nil
 		}
 		if err != nil {
-			return nil, err
+			return err
 		}
 		a.advance()
 		name := entries[0].Name()
@@ -147,13 +147,13 @@ func (d *directory) list(a *attempt, dir, after string) (objects []Object, err e
 		}
 		info, err := os.Stat(filepath.Join(f.Name(), name))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return nil, err
+			return err
 		}
 		if err == nil && info.Mode().IsRegular() {
-			objects = append(objects, Object{Key: dir + name, Size: info.Size()})
+			found(Object{Key: dir + name, Size: info.Size()})
 		}
 	}
-	return nil, a.ctx.Err()
+	return a.ctx.Err()
 }
 
 func (d *directory) delete(_ *attempt, key string) (err error) {

@@ -149,29 +149,28 @@ func (s *s3) get(a *attempt, key string, offset, length int64) (io.ReadCloser, e
 	return content, nil
 }
 
-func (s *s3) list(a *attempt, dir, after string) ([]Object, error) {
+func (s *s3) list(a *attempt, dir, after string, found func(Object)) error {
 	options := minio.ListObjectsOptions{Prefix: s.prefix + dir, FetchOwner: new(false)}
 	if strings.HasPrefix(after, dir) && after != dir {
 		// After an existing key, rclone 1.73 omits older objects instead of smaller keys. This key is
 		// just below after, and is unlikely to exist.
 		options.StartAfter = s.prefix + min(after, strings.ToValidUTF8(after[:len(after)-1], "")+"!")
 	}
-	var objects []Object
 	for entry := range s.core.ListObjectsIter(s.begin(a, actionList), s.bucket, options) {
 		if entry.Err != nil {
-			return nil, invalidListing(entry.Err.Error())
+			return invalidListing(entry.Err.Error())
 		}
 		name, inside := strings.CutPrefix(entry.Key, options.Prefix)
 		if !inside {
-			return nil, invalidListing("a key is outside the prefix")
+			return invalidListing("a key is outside the prefix")
 		}
 		if name != "" && !strings.Contains(name, "/") {
 			archived := entry.StorageClass == "GLACIER" || entry.StorageClass == "DEEP_ARCHIVE"
-			objects = append(objects, Object{Key: dir + name, Size: entry.Size, Archived: archived})
+			found(Object{Key: dir + name, Size: entry.Size, Archived: archived})
 		}
 	}
 	// The iterator ends without an error when its context ends.
-	return objects, a.ctx.Err()
+	return a.ctx.Err()
 }
 
 func (s *s3) delete(a *attempt, key string) error {

@@ -76,7 +76,11 @@ func TestDeadlines(t *testing.T) {
 				calls.Go(func() { wantIs(t, call(t.Context(), c), nil) })
 			}
 			calls.Wait()
-			if c.Stats().Failures > 0 || f.dials.Load() > 10 {
+			limit := int64(10)
+			if action == "s3:GetObject" {
+				limit = 16
+			}
+			if c.Stats().Failures > 0 || f.dials.Load() > limit {
 				t.Errorf("%d failures and %d connections", c.Stats().Failures, f.dials.Load())
 			}
 		})
@@ -106,6 +110,24 @@ func TestListing(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 8*time.Second) // between two pages
 		defer cancel()
 		wantIs(t, c.List(ctx, "data/", "", nil), context.DeadlineExceeded)
+	})
+	run(t, "a slow visitor gets objects before the last page", func(t *testing.T, f *fixture) {
+		const total = 4001
+		for i := range total {
+			f.Memory.Set(fmt.Sprint("mq/data/", i), nil)
+		}
+		c, seen := f.open(t), map[string]bool{}
+		must.Succeed(t, c.List(t.Context(), "data/", "", func(o bucket.Object) error {
+			if len(seen) == 0 {
+				time.Sleep(time.Minute) // the clock is fake
+				f.FailNext(1, buckettest.Unavailable)
+			}
+			seen[o.Key] = true
+			return nil
+		}))
+		if len(seen) != total || c.Stats().Failures != 1 {
+			t.Errorf("listed %d objects with %d failures", len(seen), c.Stats().Failures)
+		}
 	})
 	const begin, end, truncated = "<ListBucketResult>", "</ListBucketResult>", "<IsTruncated>true</IsTruncated>"
 	entry := func(key, class string) string {

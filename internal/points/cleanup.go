@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/bucket"
+	"github.com/firemq/firemq/internal/offload"
 )
 
 const (
@@ -77,19 +78,14 @@ func (s *session) collect(ctx context.Context, now int64) error {
 	// In this order, an object of a running attempt is in files or is newer than oldest.
 	oldest := min(horizon, s.attempt.Load())
 	files, _ := s.uploaded.snapshot()
+	index := s.offloadedNow() // a segment enters it before it leaves files
 	h, objects, err := s.survey(ctx)
 	if err != nil {
 		return err
 	}
-	use := &usage{objects: objects, used: map[string]bool{}, lost: map[string]bool{}}
+	use := &usage{objects: objects, lost: map[string]bool{}}
 	use.add(files)
-	if s.Tier != nil {
-		for f := range s.Tier.Index.Listing().Files() {
-			for _, e := range f.Extents {
-				use.used[e.Object] = true
-			}
-		}
-	}
+	use.addOffloaded(index)
 	unreadable := use.addBases(ctx, h)
 	if unreadable != nil && !isUnusable(unreadable) {
 		return unreadable
@@ -186,33 +182,47 @@ func forgetWriters(known claims, h *History, objects objectListing, horizon int6
 	for _, id := range h.all {
 		present[id.Writer] = true
 	}
-	for key := range objects {
-		id, _ := parseObjectID(key)
-		present[id.writer] = true
+	for writer := range objects {
+		present[writer] = true
 	}
 	maps.DeleteFunc(known, func(writer string, last int64) bool {
 		return !present[writer] && last < horizon-forgetAfter.Milliseconds()
 	})
 }
 
-// usage collects the objects that points refer to.
+// usage marks the objects that points refer to.
 type usage struct {
-	objects    objectListing
-	used, lost map[string]bool // by key
+	objects objectListing
+	lost    map[string]bool // by key; the Tier reports those of offloaded segments
+}
+
+func (u *usage) keep(key string) {
+	if o := u.objects.find(key); o != nil {
+		o.state |= usedFlag
+	}
 }
 
 func (u *usage) add(files fileSet) {
 	for _, f := range files {
 		for _, e := range f.Extents {
-			u.used[e.Object] = true
-			if u.objects.lacks(e) {
+			u.keep(e.Object)
+			if u.objects.check(e) != nil {
 				u.lost[e.Object] = true
 			}
 		}
 	}
 }
 
+func (u *usage) addOffloaded(index *offload.Listing) {
+	for f := range index.Files() {
+		for _, e := range f.Extents {
+			u.keep(e.Object)
+		}
+	}
+}
+
 func (u *usage) addBases(ctx context.Context, h *History) error {
+	seen := map[offload.Head]bool{}
 	for _, id := range h.Points {
 		if id.Index > 0 {
 			continue
@@ -222,6 +232,14 @@ func (u *usage) addBases(ctx context.Context, h *History) error {
 			return err
 		}
 		u.add(p.files)
+		if h.follows(p) {
+			continue
+		}
+		index, err := h.readIndex(ctx, p, seen)
+		if err != nil {
+			return err
+		}
+		u.addOffloaded(index)
 	}
 	return nil
 }
@@ -233,14 +251,13 @@ func (u *usage) unused(h *History, known claims, before int64) (objects []bucket
 	for id, chain := range h.chains {
 		chains[id.writer] = append(chains[id.writer], chain[len(chain)-1])
 	}
-	for key, o := range u.objects {
-		id, _ := parseObjectID(key)
+	for id, o := range u.objects.all() {
 		_, own := known[id.writer] // another broker may be in its first upload
 		inChain := slices.ContainsFunc(chains[id.writer], func(last ID) bool {
 			return last.Base <= id.sequence && id.sequence <= last.Sequence
 		})
-		if own && id.sequence < before && !inChain && !u.used[key] {
-			objects = append(objects, o)
+		if own && id.sequence < before && !inChain && !o.has(usedFlag) {
+			objects = append(objects, bucket.Object{Key: id.key(), Size: o.size()})
 		}
 	}
 	return objects

@@ -11,6 +11,8 @@
 //	upload.go, uploaded.go    new bytes become objects, and the writer remembers their extents
 //	ownership.go              which points belong to this data directory
 //	cleanup.go, merge.go      the hourly removal of old points, and the merging of small extents
+//	objects.go, losses.go     the listing of the data objects, and those that it lacks
+//	offload.go, index.go      a round of offloading, and the offloaded segments of a point
 //	history.go, restore.go    choosing a point and downloading it
 //
 // # Invariants

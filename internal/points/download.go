@@ -3,6 +3,7 @@ package points
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
@@ -30,7 +31,7 @@ func byObject(parts []part) (groups [][]part) {
 	start := 0
 	for i, p := range parts {
 		last := i+1 == len(parts)
-		if last || parts[i+1].Object != p.Object || parts[i+1].Offset < p.Offset+p.Length {
+		if last || parts[i+1].Object != p.Object || parts[i+1].Offset < p.Offset+p.Length || parts[i+1].lost != p.lost {
 			groups = append(groups, parts[start:i+1])
 			start = i + 1
 		}
@@ -101,6 +102,8 @@ func copyAll(w io.Writer, r io.Reader, length int64) error {
 	return nil
 }
 
+func discard(p part, content io.Reader) error { return copyAll(io.Discard, content, p.Length) }
+
 // Progress receives the bytes that are done, and their total. Calls do not overlap.
 type Progress func(done, total int64)
 
@@ -132,6 +135,14 @@ func (o *output) with(use func(vfs.File) error) error {
 		return err
 	}
 	return cmp.Or(use(f), f.Close())
+}
+
+// leaveHole makes a part read as zeros, which a broker skips like other damage.
+func (o *output) leaveHole(p part) error {
+	return o.with(func(f vfs.File) error {
+		_, err := f.WriteAt([]byte{0}, p.end()-1)
+		return err
+	})
 }
 
 // Download writes and fsyncs the files of a point. place returns the path for a name, in an existing
@@ -180,11 +191,18 @@ func (h *History) downloadGroup(ctx context.Context, group []part, outputs map[s
 			return copyAll(io.NewOffsetWriter(f, p.At), content, p.Length)
 		})
 	})
-	if err != nil {
+	_, complete := errors.AsType[*checksumError](err)
+	acknowledged := group[0].lost && isUnusable(err)
+	if err != nil && !acknowledged {
 		return err
 	}
 	for _, p := range group {
 		out := outputs[p.name]
+		if acknowledged && !complete {
+			if err := out.leaveHole(p); err != nil {
+				return err
+			}
+		}
 		missing := out.missing.Add(-p.Length)
 		// An early fsync of large parts lets the disk work while the others are downloaded.
 		if missing > 0 && p.Length < maxObjectBytes/2 {

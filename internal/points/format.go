@@ -47,9 +47,16 @@ type extent struct {
 	Offset int64  `json:"offset,omitempty"` // in the object
 	Sum    uint32 `json:"crc32c"`
 	Packed bool   `json:"packed,omitempty"` // the object may have ranges of other files
+
+	lost bool // see offload.Extent; no point stores it
 }
 
 func (e extent) end() int64 { return e.At + e.Length }
+
+func (e extent) isInvalid() bool {
+	_, ok := parseObjectID(e.Object)
+	return !ok || e.Length <= 0 || e.Offset < 0 || e.Length > maxObjectBytes-e.Offset
+}
 
 // file is a file of a point.
 type file struct {
@@ -65,6 +72,13 @@ type file struct {
 // fileSet has files by name.
 type fileSet map[string]file
 
+func (set fileSet) size() (bytes int64) {
+	for _, f := range set {
+		bytes += f.Size
+	}
+	return bytes
+}
+
 // change is a line of a point.
 type change struct {
 	file
@@ -77,6 +91,8 @@ type header struct {
 	Format int    `json:"format"`
 	Key    string `json:"key"`
 	Known  claims `json:"known,omitempty"` // in a base: the points that its writer owns
+	// Previous, in a base, is the sequence of the last point that the bucket has acknowledged to its writer.
+	Previous int64 `json:"previous,omitempty"`
 }
 
 // document is the content of a point's object: lines of JSON, compressed with gzip.
@@ -237,11 +253,7 @@ func readChange(r *bufio.Reader) (c change, _ error) {
 	if !isFileName(c.Name) {
 		return c, fmt.Errorf("unexpected file name %.200q", c.Name)
 	}
-	invalid := func(e extent) bool {
-		_, ok := parseObjectID(e.Object)
-		return !ok || e.Length <= 0 || e.Offset < 0 || e.Length > maxObjectBytes-e.Offset
-	}
-	if c.Keep < 0 || slices.ContainsFunc(c.Extents, invalid) {
+	if c.Keep < 0 || slices.ContainsFunc(c.Extents, extent.isInvalid) {
 		return c, fmt.Errorf("%s has an invalid extent", c.Name)
 	}
 	return c, nil

@@ -77,27 +77,9 @@ func (h *History) incomplete() (ids []ID) {
 	return ids
 }
 
-// objectListing has the data objects of a bucket by key.
-type objectListing map[string]bucket.Object
-
-func listObjects(ctx context.Context, store bucket.Store) (objectListing, error) {
-	objects := objectListing{}
-	err := store.List(ctx, dataDir, "", func(o bucket.Object) error {
-		if _, ok := parseObjectID(o.Key); ok {
-			objects[o.Key] = o
-		}
-		return nil
-	})
-	return objects, err
-}
-
-func (l objectListing) lacks(e extent) bool {
-	o := l[e.Object]
-	return o.Archived || o.Size < e.Offset+e.Length
-}
-
-func totalSize(objects map[string]bucket.Object) (bytes int64) {
-	for _, o := range objects {
+// size returns the size of the points' own objects.
+func (h *History) size() (bytes int64) {
+	for _, o := range h.listed {
 		bytes += o.Size
 	}
 	return bytes
@@ -105,18 +87,15 @@ func totalSize(objects map[string]bucket.Object) (bytes int64) {
 
 // Point is a restore point with its files.
 type Point struct {
-	ID    ID
-	files fileSet
-	known claims // what its writer owned
+	ID        ID
+	files     fileSet
+	offloaded fileSet // set by loadIndex
+	known     claims  // what its writer owned
+	previous  int64   // the header.Previous of its base
 }
 
 // Size returns the total size of the files.
-func (p *Point) Size() (bytes int64) {
-	for _, f := range p.files {
-		bytes += f.Size
-	}
-	return bytes
-}
+func (p *Point) Size() int64 { return p.files.size() }
 
 // Select reads the last point up to a time, or the newest if at is zero. It needs a writer if
 // brokers that did not know of each other have written until then.
@@ -127,6 +106,9 @@ func (h *History) Select(ctx context.Context, at time.Time, writer string) (*Poi
 	}
 	id := candidates[len(candidates)-1]
 	p, err := h.load(ctx, id)
+	if err == nil {
+		err = h.loadIndex(ctx, p)
+	}
 	if isUnusable(err) && !errors.Is(err, errNewerFormat) {
 		return nil, fmt.Errorf("cannot read the point of %s: %w; %s", id.shownTime(), err, chooseAnother)
 	}
@@ -194,7 +176,7 @@ func (h *History) load(ctx context.Context, id ID) (*Point, error) {
 	p := &Point{ID: id}
 	err := h.replay(ctx, h.chains[id.chain()][:id.Index+1], func(step ID, d *document, files fileSet) {
 		if step.Index == 0 {
-			p.known = d.Known
+			p.known, p.previous = d.Known, d.Previous
 		}
 		p.files = files
 	})
@@ -242,10 +224,10 @@ func (h *History) read(ctx context.Context, id ID) (d *document, err error) {
 }
 
 // putPoint writes a point, and returns its size.
-func putPoint(ctx context.Context, store bucket.Store, id ID, known claims, changes []change) (int64, error) {
+func putPoint(ctx context.Context, store bucket.Store, id ID, known claims, previous int64, changes []change) (int64, error) {
 	d := document{header: header{Format: pointFormat, Key: id.key()}, changes: changes}
 	if id.Index == 0 {
-		d.Known = known
+		d.Known, d.Previous = known, previous
 	}
 	body := bucket.Bytes(d.encode())
 	return body.Size, store.Put(ctx, d.Key, body)

@@ -53,8 +53,7 @@ func (o *ownership) takeOver(h *History, objects objectListing) {
 		o.Known.add(id.Writer, id.Sequence)
 		newest = max(newest, id.Sequence)
 	}
-	for key := range objects {
-		id, _ := parseObjectID(key)
+	for id := range objects.all() {
 		// A point of that sequence may still arrive. It must be foreign, because its writer is running.
 		o.Known.add(id.writer, id.sequence-1)
 		newest = max(newest, id.sequence)

@@ -4,11 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/dataformat"
+	"github.com/firemq/firemq/internal/offload"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -16,21 +16,30 @@ import (
 type RestoreOptions struct {
 	// TakeOver makes the directory the owner of the prefix. Without it, a restore only reads.
 	TakeOver bool
+	// Download also writes the offloaded stream segments, so that the directory needs no bucket.
+	Download bool
 	Progress Progress
 }
 
 // Restore creates a data directory from a point; see backup.Fill.
 func (h *History) Restore(ctx context.Context, p *Point, dir string, o RestoreOptions) error {
+	written, advice := p, chooseAnother
+	if _, indexed := p.files[backup.IndexFile]; indexed && o.Download {
+		written, advice = p.withOffloaded(), advice+", or restore without --download"
+	}
 	return backup.Fill(dir, func(t *backup.Target) error {
-		if err := vfs.CheckSpace(vfs.OS{}, dir, p.Size()); err != nil {
+		if err := vfs.CheckSpace(vfs.OS{}, dir, written.Size()); err != nil {
 			return fmt.Errorf("%w; restore to a larger volume", err)
 		}
 		err := h.checkDataFormat(ctx, p)
 		if err == nil {
-			err = h.Download(ctx, p, vfs.OS{}, t.Path, o.Progress)
+			err = h.Download(ctx, written, vfs.OS{}, t.Path, o.Progress)
+		}
+		if err == nil && written != p {
+			err = lowerFormat(t)
 		}
 		if isUnusable(err) {
-			return fmt.Errorf("%w; %s", err, chooseAnother)
+			return fmt.Errorf("%w; %s", err, advice)
 		}
 		if err != nil {
 			return err
@@ -49,14 +58,17 @@ func (h *History) Restore(ctx context.Context, p *Point, dir string, o RestoreOp
 	})
 }
 
+func lowerFormat(t *backup.Target) error {
+	path, err := t.Path(backup.FormatFile)
+	if err != nil {
+		return err
+	}
+	return vfs.WriteFile(vfs.OS{}, path, backup.FormatWithoutIndex())
+}
+
 // checkDataFormat refuses a point that this release could download but not open.
 func (h *History) checkDataFormat(ctx context.Context, p *Point) error {
-	var content []byte
-	whole := part{p.files[backup.FormatFile].Extents[0], backup.FormatFile}
-	err := fetch(ctx, h.store, []part{whole}, func(_ part, r io.Reader) (err error) {
-		content, err = io.ReadAll(r)
-		return err
-	})
+	content, err := h.readSmall(ctx, p.files[backup.FormatFile])
 	if err != nil {
 		return err
 	}
@@ -66,6 +78,9 @@ func (h *History) checkDataFormat(ctx context.Context, p *Point) error {
 	}
 	if node.Format > dataformat.Newest {
 		return fmt.Errorf("the data has format %d, and this release reads up to %d; use the release that wrote it", node.Format, dataformat.Newest)
+	}
+	if _, indexed := p.files[backup.IndexFile]; !indexed && node.Format >= dataformat.Offloading {
+		return fmt.Errorf("%w: %w", errInvalid, offload.ErrDamaged)
 	}
 	return nil
 }
@@ -89,6 +104,6 @@ func (h *History) takeOver(ctx context.Context, p *Point, fsys vfs.FS, ownerFile
 	if err := owner.save(fsys, ownerFile); err != nil {
 		return err
 	}
-	_, err = putPoint(ctx, h.store, id, owner.Known, fileSet{}.changesTo(p.files))
+	_, err = putPoint(ctx, h.store, id, owner.Known, 0, fileSet{}.changesTo(p.files))
 	return err
 }

@@ -224,12 +224,13 @@ func (c *fakeCapture) AwaitCommit(ctx context.Context) error {
 type node struct {
 	*fakeDir
 	*link
-	disk     *vfs.Mem // has the owner file
-	writer   *Writer
-	interval time.Duration
-	skew     atomic.Int64 // of the wall clock
-	deposed  atomic.Bool
-	diskLow  atomic.Bool
+	disk       *vfs.Mem // has the owner file
+	writer     *Writer
+	offloading Offloading
+	interval   time.Duration
+	skew       atomic.Int64 // of the wall clock
+	deposed    atomic.Bool
+	diskLow    atomic.Bool
 }
 
 // play runs a test with a fake clock and a node that has written its first point.
@@ -270,7 +271,7 @@ func (n *node) start() *node {
 	n.writer = Start(Options{
 		Store: n.link, Source: n.fakeDir, FS: fsys, OwnerFile: testOwnerFile, Interval: n.interval, Keep: testKeep,
 		DiskLow: n.diskLow.Load, Now: func() time.Time { return time.Now().Add(time.Duration(n.skew.Load())) },
-		Log: slog.New(slog.DiscardHandler),
+		Log: slog.New(slog.DiscardHandler), Offloading: n.offloading,
 	})
 	n.t.Cleanup(n.writer.Stop)
 	synctest.Wait()

@@ -81,12 +81,15 @@ func openSession(ctx context.Context, o *Options, takeOver bool) (*session, erro
 		}
 		s.pollFrom = previous.Base
 	}
-	objects, err := s.checkObjects(ctx, h)
+	if rival == "" {
+		err = s.checkAdopted(ctx, h, &owner)
+	} else {
+		var objects objectListing
+		objects, err = s.checkObjects(ctx, h)
+		owner.takeOver(h, objects)
+	}
 	if err != nil {
 		return nil, err
-	}
-	if rival != "" {
-		owner.takeOver(h, objects)
 	}
 	s.owner, s.origin = owner, owner.Sequence
 	return s, nil
@@ -101,35 +104,6 @@ func previousPoint(h *History, owner *ownership) (id ID, own bool) {
 		}
 	}
 	return h.Points[len(h.Points)-1], false
-}
-
-// checkObjects lists the data objects, and arranges to upload the lost ones again.
-func (s *session) checkObjects(ctx context.Context, h *History) (objectListing, error) {
-	files, _ := s.uploaded.snapshot() // first, because the listing may lack later uploads
-	objects, err := listObjects(ctx, s.Store)
-	if err != nil {
-		return nil, err
-	}
-	s.stored.Store(totalSize(objects) + totalSize(h.listed))
-	lost := map[string]bool{}
-	for _, f := range files {
-		for _, e := range f.Extents {
-			if objects.lacks(e) {
-				lost[e.Object] = true
-			}
-		}
-	}
-	s.uploaded.forget(lost)
-	if len(lost) > 0 {
-		s.Log.Error("objects are missing or archived, and are uploaded again; check the bucket's lifecycle rules", "objects", len(lost))
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.missing = max(s.missing, len(lost)) // older points may still lack objects, until a cleanup says otherwise
-	if len(h.Points) == 0 {
-		s.missing = 0
-	}
-	return objects, nil
 }
 
 // now returns the current time as a sequence.
@@ -289,7 +263,7 @@ func (s *session) publish(ctx context.Context, id ID) error {
 	if len(changes) == 0 {
 		return nil
 	}
-	size, err := putPoint(ctx, s.Store, id, s.known(), changes)
+	size, err := putPoint(ctx, s.Store, id, s.known(), s.last.Sequence, changes)
 	if err != nil {
 		return err
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"sync"
@@ -25,6 +24,9 @@ type Report struct {
 	Bytes           int64
 	Broken          []ID     // the points that cannot be restored, oldest first
 	Problems        []string // the causes, each once
+	// Offloaded describes the damage to offloaded segments. It breaks only a restore that downloads them.
+	Offloaded    []string
+	Acknowledged int // lost parts of such segments, which are not checked
 }
 
 // Verify checks that points can be restored. A failed request is an error, and never counts as damage.
@@ -42,8 +44,16 @@ func (h *History) Verify(ctx context.Context, o VerifyOptions) (r Report, err er
 	if err != nil {
 		return r, err
 	}
+	cold, err := h.offloadedParts(ctx, o.Only)
+	if err != nil {
+		return r, err
+	}
+	for p := range cold.needed {
+		needed[p] = true
+		objects[p.Object] = true
+	}
 	parts := slices.Collect(maps.Keys(needed))
-	r = Report{Points: 1, Objects: len(objects), Bytes: totalLength(parts)}
+	r = Report{Points: 1, Objects: len(objects), Bytes: totalLength(parts), Acknowledged: len(cold.acknowledged)}
 	if o.Only == nil {
 		r.Points = len(h.Points) + len(h.incomplete())
 	}
@@ -52,17 +62,30 @@ func (h *History) Verify(ctx context.Context, o VerifyOptions) (r Report, err er
 		// Reading the points again takes less memory than keeping the files of each.
 		broken, err = h.walk(ctx, o.Only, func(p part) error { return damaged[p] })
 	}
-	if err != nil || len(broken) == 0 {
+	if err != nil || len(broken)+len(damaged)+len(cold.unreadable) == 0 {
 		return r, err
 	}
 	current, err := List(ctx, h.store)
 	if err != nil {
 		return r, err
 	}
+	expired := func(id ID) bool { // a running broker has removed it meanwhile
+		return o.Only == nil && len(current.Points) > 0 && id.Sequence < current.Points[0].Sequence
+	}
+	for p, cause := range damaged {
+		if id := cold.needed[p]; id != nil && !expired(*id) {
+			r.Offloaded = append(r.Offloaded, describeOffloaded(p, cause))
+		}
+	}
+	slices.Sort(r.Offloaded)
+	for id, cause := range cold.unreadable {
+		if _, explained := broken[id]; !explained {
+			broken[id] = []error{cause}
+		}
+	}
 	problems := map[string]bool{}
 	for id, causes := range broken {
-		expired := len(current.Points) > 0 && id.Sequence < current.Points[0].Sequence
-		if expired && o.Only == nil { // a running broker has removed it meanwhile
+		if expired(id) {
 			r.Points--
 			continue
 		}
@@ -74,6 +97,67 @@ func (h *History) Verify(ctx context.Context, o VerifyOptions) (r Report, err er
 	slices.SortFunc(r.Broken, compareIDs)
 	r.Problems = slices.Sorted(maps.Keys(problems))
 	return r, nil
+}
+
+func describeOffloaded(p part, cause error) string {
+	return fmt.Sprintf("offloaded segment %s: %v", p.name, cause)
+}
+
+// coldParts are the parts of offloaded segments.
+type coldParts struct {
+	needed       map[part]*ID // by the last point that was found to have each
+	acknowledged map[part]bool
+	unreadable   map[ID]error // points whose index is unknown
+}
+
+func (c *coldParts) add(id *ID, f file) {
+	for _, e := range f.Extents {
+		p := part{e, f.Name}
+		p.lost = false
+		if e.lost || c.acknowledged[p] {
+			c.acknowledged[p] = true
+			delete(c.needed, p)
+		} else {
+			c.needed[p] = id
+		}
+	}
+}
+
+// offloadedParts reads the indexes that a cleanup reads, and that of each writer's last point. The other
+// indexes add only segments that walk finds as files.
+func (h *History) offloadedParts(ctx context.Context, only *Point) (*coldParts, error) {
+	c := &coldParts{map[part]*ID{}, map[part]bool{}, map[ID]error{}}
+	if only != nil {
+		for _, f := range only.offloaded {
+			c.add(&only.ID, f)
+		}
+		return c, nil
+	}
+	last := map[string]ID{}
+	for _, id := range h.Points {
+		last[id.Writer] = id
+	}
+	for _, id := range h.Points {
+		isLast := id == last[id.Writer]
+		if id.Index > 0 && !isLast {
+			continue
+		}
+		p, err := h.load(ctx, id)
+		if err == nil && (isLast || !h.follows(p)) {
+			err = h.loadIndex(ctx, p)
+		}
+		if isUnusable(err) {
+			c.unreadable[id] = err
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		for _, f := range p.offloaded {
+			c.add(&id, f)
+		}
+	}
+	return c, nil
 }
 
 // walk checks the parts of one point or of all. It returns the broken points, each with the causes
@@ -136,17 +220,15 @@ func (h *History) findDamage(ctx context.Context, parts []part, o VerifyOptions)
 	damaged := map[part]error{}
 	var present []part
 	for _, p := range parts {
-		object, listed := listing[p.Object]
+		err := listing.check(p.extent)
+		archived := err == bucket.ErrNotFound && listing.find(p.Object) != nil
 		switch {
-		case !listed || object.Archived && o.Quick: // an archived object is readable after a retrieval
-			damaged[p] = fmt.Errorf("%s: %w", p.Object, bucket.ErrNotFound)
-		case object.Size < p.Offset+p.Length:
-			damaged[p] = fmt.Errorf("%s: %w: it is truncated", p.Object, bucket.ErrCorrupt)
+		case err != nil && (o.Quick || !archived): // an archived object is readable after a retrieval
+			damaged[p] = fmt.Errorf("%s: %w", p.Object, err)
 		case !o.Quick:
 			present = append(present, p)
 		}
 	}
-	discard := func(p part, content io.Reader) error { return copyAll(io.Discard, content, p.Length) }
 	groups := byObject(present)
 	advance := o.Progress.counter(totalLength(present))
 	err = inParallel(downloadWorkers, len(groups), func(i int) error {

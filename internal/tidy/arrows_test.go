@@ -159,7 +159,7 @@ var arrows = map[string][]string{
 		"server/internal/link/client", "internal/linkdef", "mgmt/api", "route",
 	},
 
-	"internal/backup":  {"internal/cluster/replica", "internal/vfs"},
+	"internal/backup":  {"internal/dataformat", "internal/offload", "internal/cluster/replica", "internal/vfs"},
 	"internal/offload": {"internal/bucket/ranged", "internal/vfs", "pool"},
 	"internal/points":  {"internal/offload", "internal/backup", "internal/bucket", "internal/dataformat", "internal/iopace", "internal/procs", "internal/vfs"},
 
@@ -322,7 +322,7 @@ var homes = map[string][]string{
 	"github.com/tinylib/msgp":                 {"frames/fmq1", "sdk/go"},
 	"github.com/valyala/fasthttp":             {"loop", "mgmt", "mgmt/internal/httpd"},
 	"github.com/fasthttp/websocket":           {"loop", "internal/websocket"},
-	"github.com/tidwall/btree":                {"broker/internal/stats", "internal/offload", "session/mqtt"},
+	"github.com/tidwall/btree":                {"broker/internal/stats", "internal/bucket/buckettest", "internal/offload", "session/mqtt"},
 	"github.com/hanwen/go-fuse/v2":            {"bench/paired"},
 	"github.com/cespare/xxhash/v2":            {"broker/datadir", "internal/cluster/wal", "internal/dedup", "journal", "mgmt", "route", "session/amqp10", "session/kafka", "session/kafka/internal/kafkagroup"},
 	"github.com/VictoriaMetrics/metrics":      {"mgmt/internal/metrics"},

@@ -9,7 +9,10 @@ import (
 	"io"
 	"maps"
 	"path"
+	"strings"
 	"sync"
+
+	"github.com/tidwall/btree"
 
 	"github.com/firemq/firemq/internal/bucket"
 )
@@ -17,7 +20,7 @@ import (
 // Memory is a bucket.Store in memory. The zero value is an empty store.
 type Memory struct {
 	mu      sync.Mutex
-	objects map[string][]byte // the values are immutable
+	objects btree.Map[string, []byte] // the values are immutable
 }
 
 // Put implements bucket.Store.
@@ -39,7 +42,7 @@ func (m *Memory) Put(ctx context.Context, key string, body bucket.Body) error {
 // Get implements bucket.Store.
 func (m *Memory) Get(ctx context.Context, key string, offset, length int64, read func(io.Reader) error) error {
 	m.mu.Lock()
-	content, found := m.objects[key]
+	content, found := m.objects.Get(key)
 	m.mu.Unlock()
 	switch {
 	case ctx.Err() != nil:
@@ -72,7 +75,7 @@ func (m *Memory) Delete(ctx context.Context, key string) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	delete(m.objects, key)
+	m.objects.Delete(key)
 	return nil
 }
 
@@ -80,15 +83,26 @@ func (m *Memory) Delete(ctx context.Context, key string) error {
 func (m *Memory) Set(key string, content []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.objects == nil {
-		m.objects = map[string][]byte{}
-	}
-	m.objects[key] = content
+	m.objects.Set(key, content)
 }
 
 // Objects returns the content of all objects by key. The caller must not change the bytes.
 func (m *Memory) Objects() map[string][]byte {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return maps.Clone(m.objects)
+	return maps.Collect(m.objects.Scan)
+}
+
+// page returns the first objects after a key that have a prefix and no further slash.
+func (m *Memory) page(prefix, after string, limit int) (objects []bucket.Object) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.objects.Ascend(max(prefix, after), func(key string, content []byte) bool {
+		name, inside := strings.CutPrefix(key, prefix)
+		if inside && key > after && !strings.Contains(name, "/") {
+			objects = append(objects, bucket.Object{Key: key, Size: int64(len(content))})
+		}
+		return inside && len(objects) < limit
+	})
+	return objects
 }

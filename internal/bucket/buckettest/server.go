@@ -242,7 +242,7 @@ func (s *Server) put(x *exchange) {
 
 func (s *Server) get(x *exchange) {
 	s.Memory.mu.Lock()
-	content, found := s.Memory.objects[x.key]
+	content, found := s.Memory.objects.Get(x.key)
 	s.Memory.mu.Unlock()
 	var first, last int
 	_, noRange := fmt.Sscanf(x.r.Header.Get("Range"), "bytes=%d-%d", &first, &last)
@@ -281,26 +281,21 @@ func (s *Server) list(x *exchange) {
 	query := x.r.URL.Query()
 	token, _ := url.QueryUnescape(query.Get("continuation-token"))
 	after := max(token, query.Get("start-after"))
-	objects := s.Memory.Objects()
-	maps.DeleteFunc(objects, func(key string, _ []byte) bool {
-		name, inside := strings.CutPrefix(key, query.Get("prefix"))
-		return !inside || key <= after || strings.Contains(name, "/")
-	})
-	keys := slices.Sorted(maps.Keys(objects))
-	page := fmt.Appendf(nil, "<ListBucketResult><EncodingType>url</EncodingType><IsTruncated>%t</IsTruncated>", len(keys) > pageSize)
-	if len(keys) > pageSize {
-		keys = keys[:pageSize]
-		page = fmt.Appendf(page, "<NextContinuationToken>%s</NextContinuationToken>", url.QueryEscape(keys[pageSize-1]))
+	objects := s.Memory.page(query.Get("prefix"), after, pageSize+1)
+	page := fmt.Appendf(nil, "<ListBucketResult><EncodingType>url</EncodingType><IsTruncated>%t</IsTruncated>", len(objects) > pageSize)
+	if len(objects) > pageSize {
+		objects = objects[:pageSize]
+		page = fmt.Appendf(page, "<NextContinuationToken>%s</NextContinuationToken>", url.QueryEscape(objects[pageSize-1].Key))
 	}
-	for _, key := range keys {
-		page = fmt.Appendf(page, "<Contents><Key>%s</Key><Size>%d</Size></Contents>", url.QueryEscape(key), len(objects[key]))
+	for _, o := range objects {
+		page = fmt.Appendf(page, "<Contents><Key>%s</Key><Size>%d</Size></Contents>", url.QueryEscape(o.Key), o.Size)
 	}
 	x.respond(http.StatusOK, append(page, "</ListBucketResult>"...))
 }
 
 func (s *Server) delete(x *exchange) {
 	s.Memory.mu.Lock()
-	delete(s.Memory.objects, x.key)
+	s.Memory.objects.Delete(x.key)
 	s.Memory.mu.Unlock()
 	x.respond(http.StatusNoContent, nil)
 }
