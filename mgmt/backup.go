@@ -1,6 +1,7 @@
 package mgmt
 
 import (
+	"io"
 	"strconv"
 
 	"github.com/valyala/fasthttp"
@@ -10,11 +11,17 @@ import (
 )
 
 // postBackup streams an archive. It is a POST so that it is audited and cannot be started by a link.
-func postBackup(r *request) error {
-	if r.s.opt.Backup == nil {
+func postBackup(r *request) (err error) {
+	var archive io.ReadCloser
+	var size int64
+	switch o := &r.s.opt; {
+	case o.Archive != nil:
+		archive, size, err = o.Archive(r.s.ctx, o.Broker, r.query("local_only") == "true")
+	case o.Backup != nil:
+		archive, size, err = o.Backup(o.Broker)
+	default:
 		return badRequest("this broker stores no messages on disk; export its definitions instead")
 	}
-	archive, size, err := r.s.opt.Backup(r.s.opt.Broker)
 	if err != nil {
 		return r.unavailable("cannot start the backup: " + err.Error())
 	}

@@ -64,6 +64,8 @@ type Options struct {
 
 	// Backup returns an archive of b's data, and the size of the files in it; nil: there is no data.
 	Backup func(b *broker.Broker) (archive io.ReadCloser, size int64, err error)
+	// Archive takes precedence over Backup. It reads offloaded stream segments until ctx ends, or omits them.
+	Archive func(ctx context.Context, b *broker.Broker, localOnly bool) (archive io.ReadCloser, size int64, err error)
 	// Bucket is the continuous backup; nil: it is off.
 	Bucket Bucket
 

@@ -15,7 +15,7 @@ import (
 func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	o.MetricsPerObject, o.Node = s.opt.MetricsPerObject, s.nodeName()
 	if !s.opt.Ephemeral {
-		o.Backup = s.backup
+		o.Archive = s.backup
 	}
 	if s.bucket != nil {
 		o.Bucket = s.bucket

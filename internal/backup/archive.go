@@ -12,6 +12,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"io/fs"
 	"path/filepath"
@@ -46,6 +47,8 @@ type Snapshot struct {
 	Files   []replica.File
 	Send    replica.Source
 	Release func()
+
+	offloaded *offloaded // nil unless the archive includes such segments
 }
 
 // Size returns the total size of the files.
@@ -53,32 +56,63 @@ func (s *Snapshot) Size() (n int64) {
 	for _, f := range s.Files {
 		n += f.Size
 	}
+	if s.offloaded != nil {
+		n += s.offloaded.size()
+	}
 	return n
 }
 
-// Write writes the archive.
+// Write writes the archive. With offloaded segments, it calls Release early.
 func (s *Snapshot) Write(w io.Writer) error {
-	archive, m, now := tar.NewWriter(w), manifest{Format: archiveFormat}, time.Now()
-	begin := func(name string, size int64) error {
-		return archive.WriteHeader(&tar.Header{Name: name, Size: size, Mode: 0o600, ModTime: now})
-	}
+	archive := &archiveWriter{tar: tar.NewWriter(w), now: time.Now()}
 	for _, f := range s.Files {
-		var written replica.File
-		err := begin(f.Name, f.Size)
+		err := archive.begin(f.Name, f.Size)
 		if err == nil {
-			err = s.Send(f, 0, io.MultiWriter(archive, &written))
+			err = s.Send(f, 0, archive)
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w", f.Name, err)
 		}
-		m.Files = append(m.Files, entry{f.Name, f.Size, written.Sum})
 	}
-	document, err := json.Marshal(m)
-	if err = errors.Join(err, begin(manifestName, int64(len(document)))); err != nil {
+	if s.offloaded != nil {
+		s.Release() // pins stop retention and offloading, and the downloads can take hours
+		if err := s.offloaded.writeTo(archive); err != nil {
+			return err
+		}
+	}
+	document, err := json.Marshal(manifest{archiveFormat, archive.files})
+	if err != nil {
 		return err
 	}
-	_, err = archive.Write(document)
-	return errors.Join(err, archive.Close())
+	return errors.Join(archive.add(manifestName, document), archive.tar.Close())
+}
+
+// archiveWriter collects the entries of the manifest.
+type archiveWriter struct {
+	tar   *tar.Writer
+	now   time.Time
+	files []entry
+}
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+func (a *archiveWriter) begin(name string, size int64) error {
+	a.files = append(a.files, entry{Name: name, Size: size})
+	return a.tar.WriteHeader(&tar.Header{Name: name, Size: size, Mode: 0o600, ModTime: a.now})
+}
+
+func (a *archiveWriter) Write(p []byte) (int, error) {
+	f := &a.files[len(a.files)-1]
+	f.Sum = crc32.Update(f.Sum, castagnoli, p)
+	return a.tar.Write(p)
+}
+
+func (a *archiveWriter) add(name string, content []byte) error {
+	err := a.begin(name, int64(len(content)))
+	if err == nil {
+		_, err = a.Write(content)
+	}
+	return err
 }
 
 // ErrInvalid reports an archive that cannot be restored.

@@ -21,16 +21,20 @@ func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
 
 var sample = map[string]string{FormatFile: `{"format": 2}`, "journal/1.seg": strings.Repeat("x", 700), "journal/empty": ""}
 
-func archiveOf(t testing.TB, files map[string]string) []byte {
-	s := Snapshot{Send: func(f replica.File, _ int64, w io.Writer) error {
+func snapshotOf(files map[string]string) *Snapshot {
+	s := &Snapshot{Send: func(f replica.File, _ int64, w io.Writer) error {
 		_, err := io.WriteString(w, files[f.Name])
 		return err
 	}}
 	for name, content := range files {
 		s.Files = append(s.Files, replica.File{Name: name, Size: int64(len(content))})
 	}
+	return s
+}
+
+func archiveOf(t testing.TB, files map[string]string) []byte {
 	var b bytes.Buffer
-	if err := s.Write(&b); err != nil {
+	if err := snapshotOf(files).Write(&b); err != nil {
 		t.Fatal(err)
 	}
 	return b.Bytes()

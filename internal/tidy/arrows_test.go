@@ -149,7 +149,7 @@ var arrows = map[string][]string{
 	"internal/cluster/status":  {"internal/admission"},
 	"internal/cluster/replica": {"internal/dataformat", "internal/iopace", "internal/vfs"},
 	"internal/cluster/wal":     {"internal/vfs"},
-	"internal/cluster":         {"internal/dataformat", "internal/admission", "internal/cluster/replica", "internal/cluster/wal", "internal/cluster/status", "internal/forwarded", "internal/vfs", "internal/secretfile"},
+	"internal/cluster":         {"internal/offload", "internal/dataformat", "internal/admission", "internal/cluster/replica", "internal/cluster/wal", "internal/cluster/status", "internal/forwarded", "internal/vfs", "internal/secretfile"},
 
 	// Shovels and federation. Their definitions are validated without a client.
 	"internal/linkdef":            {"frames/amqp", "frames/table", "internal/misspelt", "internal/pemfile", "internal/jsonobject"},
@@ -159,7 +159,7 @@ var arrows = map[string][]string{
 		"server/internal/link/client", "internal/linkdef", "mgmt/api", "route",
 	},
 
-	"internal/backup":  {"internal/dataformat", "internal/offload", "internal/cluster/replica", "internal/vfs"},
+	"internal/backup":  {"internal/bucket/ranged", "internal/dataformat", "internal/offload", "internal/cluster/replica", "internal/vfs"},
 	"internal/offload": {"internal/bucket/ranged", "internal/vfs", "pool"},
 	"internal/points":  {"internal/offload", "internal/backup", "internal/bucket", "internal/dataformat", "internal/iopace", "internal/procs", "internal/vfs"},
 
@@ -201,7 +201,7 @@ var arrows = map[string][]string{
 	"bench/plot":    {},
 	"bench/paired":  {"frames/table", "internal/testca", "bench", "bench/plot", "internal/ports", "internal/procgroup", "frames/amqp", "internal/frames/mqtt"},
 	"bench/profile": {"bench", "server"},
-	"cmd/firemq":    {"broker/policy", "internal/apiclient", "internal/listeners", "cmd/firemq/internal/console", "cmd/firemq/internal/migrate", "internal/linkdef", "internal/backup", "internal/bucket", "internal/points", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/nodefiles", "cmd/firemq/internal/rabbitmqadmin", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
+	"cmd/firemq":    {"internal/offload", "broker/policy", "internal/apiclient", "internal/listeners", "cmd/firemq/internal/console", "cmd/firemq/internal/migrate", "internal/linkdef", "internal/backup", "internal/bucket", "internal/points", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/nodefiles", "cmd/firemq/internal/rabbitmqadmin", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
 
 	"cmd/firemq/internal/console": {},
 	"cmd/firemq/internal/migrate": {
