@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"github.com/firemq/firemq/internal/cluster/replica"
 	"github.com/firemq/firemq/internal/dataformat"
 )
@@ -9,10 +10,24 @@ import (
 func (n *Node) newFS(l *lease) *replica.FS {
 	fsys := replica.NewFS(n.disk.store, n.cfg.Dir, func(entry []byte) replica.Wait { return n.propose(l, entry) })
 	fsys.Format = func() int { return dataformat.OfCluster(n.currentView().membership.Version) }
+	fsys.RequestFormat = func(format int) { n.requestVersion(l, dataformat.ClusterVersion(format)) }
 	n.capacity.Store(newCapacity(n.currentView().membership, n.reachable(), tailStep))
 	fsys.Admit = func(used, size int64) error { return n.capacity.Load().admit(used, size) }
 	fsys.AdmitFile = func(count int64) error { return n.capacity.Load().admitFile(count) }
 	return fsys
+}
+
+// requestVersion waits for a cluster version, unless a member keeps it from rising.
+func (n *Node) requestVersion(l *lease, version int) {
+	ctx, cancel := context.WithTimeout(l.ctx, 2*n.cfg.ElectionTimeout)
+	defer cancel()
+	for n.currentView().membership.Version < version {
+		supported := false
+		n.call(ctx, func(c *core) { supported = c.lease == l && c.raiseVersion(version, n.reachable()) })
+		if !supported || !sleep(ctx, leaderPoll) {
+			return
+		}
+	}
 }
 
 // propose implements replica.Propose.

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 
 	"github.com/firemq/firemq/internal/dataformat"
+	"github.com/firemq/firemq/internal/offload"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -74,6 +75,19 @@ func (h home) writeFormat(format int) error {
 	return vfs.WriteFile(h.fs, h.path(formatFile), fmt.Appendf(nil, "{\"format\": %d}\n", format))
 }
 
+// dataFormat returns the format that the replicated files need. It consults both files that show
+// offloading, because damage may have taken one of them.
+func (d *disk) dataFormat() int {
+	var node struct{ Format int }
+	f, _ := d.store.Lookup(formatFile)
+	content, _ := vfs.ReadFile(d.fs, d.store.Path(f), f.Size)
+	json.Unmarshal(content, &node)
+	if _, indexed := d.store.Lookup(offload.Dir + "/" + offload.HeadFile); indexed || node.Format == dataformat.Offloading {
+		return dataformat.Offloading
+	}
+	return dataformat.Current
+}
+
 func exists(dir, name string) bool {
 	_, err := os.Stat(filepath.Join(dir, name))
 	return !errors.Is(err, fs.ErrNotExist)
@@ -125,6 +139,7 @@ func (n *Node) claimDirectory() error {
 		s := d.durable
 		s.Membership = n.configuredMembers().with(member{Name: id.Name, Address: n.cfg.Peers[id.Name], ID: id.ID, Voter: true})
 		s.Membership.Converting = true
+		s.Membership.Version = dataformat.ClusterVersion(d.dataFormat())
 		if _, err := writeState(h.fs, h.dir, s); err != nil {
 			return err
 		}

@@ -18,6 +18,10 @@ import (
 // format of entries, records or definitions only when membership.Version has reached it.
 const maxVersion = dataformat.MaxClusterVersion
 
+// defaultVersion is as far as the version rises without a request. A cluster that uses no later feature
+// can therefore return to an earlier release.
+var defaultVersion = dataformat.ClusterVersion(dataformat.Current)
+
 // promotionLag is how many entries a learner may be behind when it becomes a voter.
 const promotionLag = 64
 
@@ -104,7 +108,7 @@ func (c *core) reconcile(reachable map[string]report) {
 		return
 	}
 	m, progress := c.applied.Membership, c.raw.Status().Progress
-	version, complete := reachable[m.Members[0].Name].MaxVersion, true
+	version, complete := defaultVersion, true
 	for _, x := range m.Members {
 		node, up := reachable[x.Name]
 		version, complete = min(version, node.MaxVersion), complete && x.Voter
@@ -128,6 +132,17 @@ func (c *core) reconcile(reachable map[string]report) {
 		m.Converting, m.Version = false, max(version, m.Version)
 		c.change(pb.ConfChangeUpdateNode, 0, m)
 	}
+}
+
+// raiseVersion proposes a version if all members support it, and reports whether they do.
+func (c *core) raiseVersion(version int, reachable map[string]report) bool {
+	m := c.applied.Membership
+	_, unsupported := m.find(func(x member) bool { return reachable[x.Name].MaxVersion < version })
+	if !unsupported && version > m.Version {
+		m.Version = version
+		c.change(pb.ConfChangeUpdateNode, 0, m)
+	}
+	return !unsupported
 }
 
 // add proposes a place for a new node, and reports whether it exists.

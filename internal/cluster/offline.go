@@ -12,6 +12,7 @@ import (
 
 	"github.com/firemq/firemq/internal/cluster/replica"
 	"github.com/firemq/firemq/internal/dataformat"
+	"github.com/firemq/firemq/internal/offload"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -36,13 +37,17 @@ func Init(dir string) error {
 		return err
 	}
 	defer lock.Close()
-	switch format, err := readFormat(dir); {
+	format, err := readFormat(dir)
+	switch {
 	case err != nil:
 		return err
 	case IsMember(dir):
 		return fmt.Errorf("data directory %s belongs to a cluster already", dir)
 	case format == 0:
 		return fmt.Errorf("data directory %s has no data to convert; a new cluster needs no init", dir)
+	}
+	if _, err := offload.OpenIndex(vfs.OS{}, dir, format >= dataformat.Offloading); err != nil { // a cluster cannot rebuild it
+		return fmt.Errorf("%w; first run: firemq repair --data %s --bucket URL", err, dir)
 	}
 	if err := setAsideRecovered(dir); err != nil {
 		return err
@@ -112,7 +117,9 @@ func standaloneFiles(dir string) ([]string, error) {
 		return nil, err
 	}
 	for _, name := range segments {
-		names = append(names, "streams/"+name)
+		if name != offload.ReserveFile {
+			names = append(names, "streams/"+name)
+		}
 	}
 	entries, err := os.ReadDir(filepath.Join(dir, "journal"))
 	for _, e := range entries {
@@ -273,7 +280,7 @@ func Recover(dir string) (warnings []string, err error) {
 			return nil, err
 		}
 	}
-	if err := osHome(dir).writeFormat(dataformat.Current); err != nil {
+	if err := osHome(dir).writeFormat(d.dataFormat()); err != nil {
 		return nil, err
 	}
 	if len(warnings) > 0 {

@@ -90,6 +90,23 @@ func (m *trailingMember) change(kind replica.Kind, name, data string) {
 	m.state.Files = m.disk.store.Files()
 }
 
+func TestIndexOfOffloadedSegmentsSurvivesWithoutTheLog(t *testing.T) {
+	m := newTrailingMember(t, "a")
+	store := m.disk.store
+	base := store.Files()
+	for i, file := range [][2]string{{"a.offloaded", "<records>"}, {"offloaded.json.tmp", "{}"}, {"offloaded.json.tmp", "{"}} {
+		op := replica.Op{Kind: replica.Create, Name: "streams/" + file[0], Data: []byte(file[1])}
+		noError(t, store.Apply(m.state.Index+1+uint64(i), op.Encode(nil)))
+	}
+	store.Reset(base)
+	noError(t, store.Bridge(m.state.Index, nil, m.disk.guessName))
+	head, _ := store.Lookup("streams/offloaded.json")
+	log, _ := store.Lookup("streams/a.offloaded")
+	if head.Size != 2 || log.Size != 9 || m.disk.dataFormat() != 11 {
+		t.Errorf("found the head %+v, the log %+v and format %d", head, log, m.disk.dataFormat())
+	}
+}
+
 // logDamage changes a segment, in which the data of an operation begins at an offset.
 type logDamage func(segment []byte, at int)
 

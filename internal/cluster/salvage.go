@@ -12,6 +12,7 @@ import (
 
 	"github.com/firemq/firemq/internal/cluster/replica"
 	"github.com/firemq/firemq/internal/cluster/wal"
+	"github.com/firemq/firemq/internal/offload"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -182,15 +183,20 @@ func (d *disk) guessName(f replica.File) string {
 	switch {
 	case journalFile.MatchString(f.Name):
 		return "journal/" + f.Name
-	case streamSegment.MatchString(f.Name):
+	case streamSegment.MatchString(f.Name) || path.Ext(f.Name) == offload.LogSuffix:
 		return "streams/" + f.Name
 	case streamCompaction.MatchString(f.Name): // only its rename has the final name
 		return "streams/" + f.Name + ".tmp"
-	case f.Name == "definitions.json" || f.Name == formatFile:
-		content, err := vfs.ReadFile(d.fs, d.store.Path(f), f.Size)
-		if err == nil && json.Valid(content) { // a broker refuses an incomplete one
-			return f.Name
-		}
+	case f.Name == offload.HeadFile && d.isJSON(f):
+		return "streams/" + f.Name
+	case (f.Name == "definitions.json" || f.Name == formatFile) && d.isJSON(f):
+		return f.Name
 	}
 	return ""
+}
+
+// isJSON is false for an incomplete document, which a broker refuses.
+func (d *disk) isJSON(f replica.File) bool {
+	content, err := vfs.ReadFile(d.fs, d.store.Path(f), f.Size)
+	return err == nil && json.Valid(content)
 }

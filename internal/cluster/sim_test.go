@@ -79,7 +79,24 @@ func TestClusterVersionWaitsForAllMembers(t *testing.T) {
 	}
 }
 
+func TestNewestClusterVersionWaitsForARequest(t *testing.T) {
+	s := newSimulation(t, 1, threeNodes, map[string]int{})
+	s.workload = s.proposeRandomOp
+	for _, step := range []struct{ oldest, requested, want int }{{8, 0, 7}, {7, 8, 7}, {8, 8, 8}} {
+		for _, n := range s.nodes {
+			n.maxVersion = maxVersion
+		}
+		s.nodes[0].maxVersion, s.requestedVersion = step.oldest, step.requested
+		s.settle()
+		if got := s.history.membership.Version; got != step.want {
+			t.Fatalf("cluster version %d after the step %+v", got, step)
+		}
+	}
+}
+
 type simulation struct {
+	requestedVersion int
+
 	t       *testing.T
 	seed    uint64
 	rng     *rand.Rand
@@ -185,6 +202,7 @@ func (s *simulation) tick(n *simNode) {
 		s.checkClock(n, reachable)
 		s.stepAdmin(c, reachable)
 		c.reconcile(reachable)
+		c.raiseVersion(s.requestedVersion, reachable)
 	}
 	s.process(n)
 }

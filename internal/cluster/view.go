@@ -128,7 +128,7 @@ func (n *Node) knownMembers() membership {
 }
 
 func (n *Node) configuredMembers() membership {
-	m := membership{Revision: 1, Version: maxVersion}
+	m := membership{Revision: 1, Version: defaultVersion}
 	for name, address := range n.cfg.Peers {
 		m = m.with(member{Name: name, Address: address})
 	}

@@ -26,6 +26,8 @@ type Wait func() (index uint64, err error)
 type FS struct {
 	// Format, if not nil, returns the newest data format that all members can read.
 	Format func() int
+	// RequestFormat, if not nil, tries to raise Format. It can wait for a few seconds.
+	RequestFormat func(format int)
 	// Admit, if not nil, returns an error unless the cluster can store a write of size bytes. used is
 	// the space that the store takes after this write and all earlier ones.
 	Admit func(used, size int64) error
