@@ -59,6 +59,8 @@ type Dir struct {
 	id    string   // tells this directory's definitions from those of another
 	saved checksum // of the document that Open found or Save wrote
 
+	rebuilt *offload.Index // in memory; it stands in for the stored one during a Repair
+
 	saves atomic.Uint64 // calls of Save
 
 	upgrading sync.Mutex // held by UpgradeFormat

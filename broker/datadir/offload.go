@@ -15,11 +15,12 @@ import (
 	"github.com/firemq/firemq/internal/vfs"
 )
 
-const offloadHeadFile = offload.Dir + "/" + offload.HeadFile
-
 // openTier reads the index of offloaded segments. Without it, recovery would take them for lost.
 func (d *Dir) openTier(o *broker.Options, format int) error {
 	index, err := offload.OpenIndex(o.FS, d.Path, format >= dataformat.Offloading)
+	if d.rebuilt != nil {
+		index, err = d.rebuilt, nil
+	}
 	if errors.Is(err, offload.ErrDamaged) {
 		return fmt.Errorf("data directory %[1]s was not changed: %[2]w; rebuild it with: firemq repair --data %[1]s --bucket URL", d.Path, err)
 	}
@@ -31,9 +32,13 @@ func (d *Dir) openTier(o *broker.Options, format int) error {
 	return nil
 }
 
+// mayOffload can wait for a cluster to raise its version.
 func (d *Dir) mayOffload() error {
+	if cluster, ok := d.FS.(*replica.FS); ok && cluster.RequestFormat != nil {
+		cluster.RequestFormat(dataformat.Offloading)
+	}
 	if vfs.ReadableFormat(d.FS) < dataformat.Offloading {
-		return errors.New("a cluster node runs an older release; upgrade all nodes")
+		return errors.New("a cluster node is down or runs an older release; start and upgrade all nodes")
 	}
 	return nil
 }
@@ -72,9 +77,9 @@ func (l *listing) addIndex() {
 		return
 	}
 	head := l.index.Encode()
-	l.opened[offloadHeadFile] = memoryFile{bytes.NewReader(head)}
+	l.opened[backup.IndexFile] = memoryFile{bytes.NewReader(head)}
 	l.files = append(l.files,
-		backup.File{Name: offloadHeadFile, Size: int64(len(head))},
+		backup.File{Name: backup.IndexFile, Size: int64(len(head))},
 		backup.File{Name: path.Join(offload.Dir, l.index.Log), Size: l.index.Size, Segment: true})
 }
 

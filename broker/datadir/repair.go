@@ -10,6 +10,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/definitions"
+	"github.com/firemq/firemq/internal/offload"
 	"github.com/firemq/firemq/journal"
 )
 
@@ -26,6 +27,8 @@ type Report struct {
 	Unsaved bool
 	// Losses were found by earlier starts and have not been acknowledged.
 	Losses []Loss
+	// Offloaded has the stream segments that are only in a bucket. Its type is internal to FireMQ.
+	Offloaded *offload.Index
 }
 
 // Inspect verifies the whole directory and changes nothing. Of o, only Codecs and Log are used.
@@ -58,7 +61,7 @@ func (d *Dir) inspect(o broker.Options, skipFile bool) (r Report, src *source, e
 	}
 	r.Notices = append(r.Notices, src.notices...)
 	r.Unsaved = r.Clean && r.Definitions.Position > src.snapshot.Position
-	r.Losses = d.Losses()
+	r.Losses, r.Offloaded = d.Losses(), d.Tier.Index
 	return r, src, nil
 }
 
@@ -74,11 +77,17 @@ type RepairOptions struct {
 	DiscardUnknown bool                 // delete the unknown queues that Assign does not name
 	DryRun         bool                 // change nothing
 	OnDamage       func(Damage)         // called for journal damage, which Repair cannot fix
+	IndexRepair
 }
 
 // Repair makes a directory consistent and returns a description of each step. It does not modify
 // segments, and can be repeated after an interruption.
 func (d *Dir) Repair(o broker.Options, opt RepairOptions) (steps []string, err error) {
+	defer func() { d.rebuilt = nil }()
+	steps, err = d.planIndex(opt.IndexRepair)
+	if err != nil {
+		return nil, err
+	}
 	r, src, err := d.inspect(o, false)
 	if _, ok := errors.AsType[*InconsistentError](err); ok {
 		r, src, err = d.inspect(o, true)
@@ -97,7 +106,7 @@ func (d *Dir) Repair(o broker.Options, opt RepairOptions) (steps []string, err e
 			opt.OnDamage(damage)
 		}
 	}
-	steps = r.Notices
+	steps = append(steps, r.Notices...)
 	if src.absent || r.Unsaved {
 		steps = append(steps, definitionsFile+" is rebuilt with the changes that the journal still has")
 	}
@@ -124,6 +133,9 @@ func (d *Dir) Repair(o broker.Options, opt RepairOptions) (steps []string, err e
 	}
 	if len(steps) == 0 || opt.DryRun {
 		return steps, nil
+	}
+	if err := d.saveRebuilt(opt.BucketURL); err != nil {
+		return nil, err
 	}
 	return steps, d.applyRepair(&r.Definitions, src, adopted)
 }

@@ -25,6 +25,7 @@ const archiveBuffer = 256 << 10
 
 func (x *ctl) backupVerb() *cobra.Command {
 	var keep int
+	var localOnly bool
 	c := x.verb("backup FILE", "Save the definitions and stored messages of a running broker; - is standard output", func(a []string) error {
 		if x.c.Flags().Changed("vhost") {
 			return usagef("a backup covers all vhosts: remove --vhost")
@@ -34,7 +35,7 @@ func (x *ctl) backupVerb() *cobra.Command {
 			return usagef("--keep needs a file and a count of at least 1")
 		}
 		if a[0] == "-" {
-			_, err := x.download(x.t.out)
+			_, err := x.download(x.t.out, localOnly)
 			return err
 		}
 		if info, err := os.Stat(a[0]); err == nil && !info.Mode().IsRegular() {
@@ -49,7 +50,7 @@ func (x *ctl) backupVerb() *cobra.Command {
 			return fmt.Errorf("cannot write %s: %w", a[0], err)
 		}
 		defer os.Remove(f.Name())
-		size, err := x.download(f)
+		size, err := x.download(f, localOnly)
 		if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 			return err
 		}
@@ -68,18 +69,23 @@ func (x *ctl) backupVerb() *cobra.Command {
 		return err
 	})
 	c.Flags().IntVar(&keep, "keep", 0, "keep this `number` of archives, the earlier ones as FILE.1, FILE.2 and so on")
+	c.Flags().BoolVar(&localOnly, "local-only", false, "omit offloaded stream segments, which a restored broker then reads from the bucket")
 	return c
 }
 
 // download copies a backup to w and verifies it on the way.
-func (x *ctl) download(w io.Writer) (size int64, err error) {
+func (x *ctl) download(w io.Writer, localOnly bool) (size int64, err error) {
 	ctx, stop := interruptible(x.c.Context())
 	defer stop()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	idle := time.AfterFunc(ctlTimeout, cancel)
 	defer idle.Stop()
-	response, err := x.send(ctx, "POST", api.Path("backup"))
+	path := api.Path("backup")
+	if localOnly {
+		path += "?local_only=true"
+	}
+	response, err := x.send(ctx, "POST", path)
 	if err != nil {
 		return 0, err
 	}
@@ -132,13 +138,22 @@ func reportRestored(t terminal, data, prefix, suffix string) error {
 		messages += q.Messages
 	}
 	fmt.Fprintf(t.out, "%s%s and %s%s.\n", prefix, count(len(report.Queues), "queue"), count(messages, "message"), suffix)
+	segments, bytes := report.Offloaded.Totals()
+	printOffloaded(t, report.Offloaded.Bucket(), segments, bytes)
 	for _, d := range report.Damaged {
 		printDamage(t, d)
 	}
 	if len(report.Damaged) > 0 {
-		return errors.New("the journal was damaged before the backup; a broker skips the damaged records")
+		return errors.New("the journal or a stream was damaged before the backup; a broker skips the damaged records")
 	}
 	return nil
+}
+
+func printOffloaded(t terminal, url string, segments int, bytes int64) {
+	if segments > 0 {
+		fmt.Fprintf(t.out, "Offloaded to %s: %s (%s). A broker needs --bucket to read them.\n",
+			printable(url), count(segments, "stream segment"), byteSize(bytes))
+	}
 }
 
 // meter shows the progress of a reader on standard error.

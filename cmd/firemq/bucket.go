@@ -220,6 +220,12 @@ func addBucketSettings(flags *pflag.FlagSet) {
 	flags.AddFlagSet(&settings)
 }
 
+// showBucketFlag is for a command that contacts the bucket only with that flag, whatever is configured.
+func showBucketFlag(c *cobra.Command, usage string) {
+	f := c.Flag("bucket")
+	f.Hidden, f.Usage = false, usage
+}
+
 // historyFunc gets a valid URL, which has no secret and can be printed.
 type historyFunc func(ctx context.Context, url string, h *points.History) error
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/firemq/firemq/internal/adminsock"
 	"github.com/firemq/firemq/internal/cluster"
+	"github.com/firemq/firemq/internal/points"
 	"github.com/firemq/firemq/server"
 	"github.com/spf13/cobra"
 )
@@ -31,7 +33,10 @@ running. It reads the same flags, environment and configuration file as the brok
 With --data it checks the data directory of a stopped broker instead, without changing it. It
 verifies every journal checksum and lists segments, queues, live and dead bytes, and any damage.
 The exit status is 1 if data is damaged or missing, if an earlier start recorded a loss in
-losses.json, or if the directory needs "firemq repair".`,
+losses.json, or if the directory needs "firemq repair".
+
+Doctor contacts no bucket, unless you pass --bucket. It then checks that the objects of offloaded
+stream segments exist and have the right size. "firemq bucket verify" also downloads them.`,
 		Example: `  firemq doctor
   firemq doctor --data /var/lib/firemq`,
 		Args: noArgs,
@@ -45,19 +50,33 @@ losses.json, or if the directory needs "firemq repair".`,
 				printWarnings(t, config)
 				return checkMachine(c.Context(), t, &config.Options)
 			}
+			online := c.Flag("bucket").Value.String() != ""
 			if cluster.IsMember(data) {
+				if online {
+					fmt.Fprintln(t.err, `note: the bucket of a cluster node is not checked; run "firemq bucket verify"`)
+				}
 				return checkMember(t, data)
 			}
 			in, err := server.Diagnose(data)
 			if err != nil {
 				return err
 			}
-			return reportData(t, data, &in)
+			if segments, _ := in.Offloaded.Totals(); segments == 0 || !online {
+				return reportData(t, data, &in, nil)
+			}
+			return withHistory(c, t, nil, func(ctx context.Context, url string, h *points.History) error {
+				problems, err := h.VerifyIndex(ctx, in.Offloaded.Listing())
+				if err != nil {
+					return fmt.Errorf("cannot check the offloaded segments: %w", err)
+				}
+				return reportData(t, data, &in, &bucketCheck{url, problems})
+			})
 		},
 	}
 	addHiddenSettings(c.Flags())
 	data := c.Flags().Lookup("data")
 	data.Usage, data.DefValue = "data `directory` of a stopped broker to check", ""
+	showBucketFlag(c, "`URL` of the bucket in which to check offloaded stream segments")
 	return c
 }
 
@@ -136,7 +155,32 @@ func runningBroker(address string) string {
 	return "the program on the AMQP port is not a broker"
 }
 
-func reportData(t terminal, dir string, in *server.Diagnosis) error {
+// bucketCheck is the result of looking for the objects of offloaded segments.
+type bucketCheck struct {
+	url      string
+	problems []string
+}
+
+// reportOffloaded takes a nil check if doctor is offline.
+func reportOffloaded(t terminal, in *server.Diagnosis, check *bucketCheck) error {
+	segments, size := in.Offloaded.Totals()
+	printOffloaded(t, in.Offloaded.Bucket(), segments, size)
+	switch {
+	case segments == 0:
+	case check == nil:
+		fmt.Fprintln(t.out, "NOTE their objects were not checked; add --bucket URL")
+	case len(check.problems) == 0:
+		fmt.Fprintf(t.out, "Checked the sizes of their objects in %s.\n", check.url)
+	default:
+		for _, problem := range check.problems {
+			fmt.Fprintln(t.out, "DAMAGE", printable(problem))
+		}
+		return fmt.Errorf("check that %s is the right bucket: %w", check.url, errOffloadedDamage)
+	}
+	return nil
+}
+
+func reportData(t terminal, dir string, in *server.Diagnosis, check *bucketCheck) error {
 	stopped := "shut down cleanly"
 	if !in.Clean {
 		stopped = "not shut down: it crashed or was killed, or this is a restored backup"
@@ -172,6 +216,7 @@ func reportData(t terminal, dir string, in *server.Diagnosis) error {
 	}
 	w.Flush()
 	fmt.Fprintf(t.out, "%s, %s; %s of %d bytes verified\n", count(len(in.Queues), "queue"), count(messages, "message"), count(int(in.Records), "record"), in.Bytes)
+	offloadedErr := reportOffloaded(t, in, check)
 	if in.Torn > 0 {
 		fmt.Fprintf(t.out, "%d bytes of an unfinished commit will be truncated; they contain no confirmed messages\n", in.Torn)
 	}
@@ -198,15 +243,12 @@ func reportData(t terminal, dir string, in *server.Diagnosis) error {
 	if lost {
 		fmt.Fprintf(t.out, "Delete %s to acknowledge these losses, or start the broker and run: firemq ctl acknowledge-losses\n", filepath.Join(dir, "losses.json"))
 	}
-	if len(in.Damaged) == 0 && !lost && in.Refusal == nil {
+	if len(in.Damaged) == 0 && !lost && in.Refusal == nil && offloadedErr == nil {
 		fmt.Fprintln(t.out, "No damage.")
 		return nil
 	}
 	for _, d := range in.Damaged {
 		printDamage(t, d)
 	}
-	if in.Refusal != nil {
-		return in.Refusal
-	}
-	return errDamage
+	return cmp.Or(in.Refusal, offloadedErr, errDamage)
 }

@@ -1,11 +1,18 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"unicode/utf8"
 
+	"github.com/firemq/firemq/internal/backup"
+	"github.com/firemq/firemq/internal/offload"
+	"github.com/firemq/firemq/internal/points"
+	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/server"
 	"github.com/spf13/cobra"
 )
@@ -13,6 +20,7 @@ import (
 func newRepair(t terminal) *cobra.Command {
 	var data string
 	var assign []string
+	var at pastTime
 	var o server.RepairOptions
 	c := &cobra.Command{
 		Use:   "repair",
@@ -23,9 +31,13 @@ the user that runs the broker.
 Messages whose queue is not defined anywhere are restored to queues named queue-ID in the vhost
 lost+found. Use --assign to choose other names; "firemq doctor --data" lists the ids. Messages are
 deleted only with --discard-unknown. An unusable definitions.json is kept as
-definitions.json.replaced.`,
+definitions.json.replaced.
+
+With --bucket, repair also rebuilds a damaged, missing or outdated index of offloaded stream segments
+from the directory's newest restore point. It only reads the bucket.`,
 		Example: `  firemq repair --data /var/lib/firemq --dry-run
-  firemq repair --data /var/lib/firemq --assign 7=/:orders`,
+  firemq repair --data /var/lib/firemq --assign 7=/:orders
+  firemq repair --data /var/lib/firemq --bucket s3://acme/mq`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) (err error) {
 			if data == "" {
@@ -34,31 +46,21 @@ definitions.json.replaced.`,
 			if o.Assign, err = parseAssignments(assign); err != nil {
 				return err
 			}
-			damaged := false
-			o.OnDamage = func(d server.Damage) {
-				damaged = true
-				printDamage(t, d)
+			switch online := c.Flag("bucket").Value.String() != ""; {
+			case online && o.DiscardOffloaded:
+				return usagef("--discard-offloaded is for a bucket that is lost: remove it or --bucket")
+			case !online && !at.IsZero():
+				return usagef("--at needs --bucket")
+			case !online:
+				return repairData(t, data, o)
 			}
-			steps, err := server.Repair(data, o)
-			if err != nil {
-				return err
-			}
-			for _, step := range steps {
-				fmt.Fprintln(t.out, printable(step))
-			}
-			switch {
-			case len(steps) == 0:
-				fmt.Fprintln(t.out, "The definitions match the journal. Nothing was changed.")
-			case o.DryRun:
-				fmt.Fprintln(t.out, "Dry run. Nothing was changed.")
-			default:
-				fmt.Fprintln(t.out, "Repaired.")
-			}
-			if damaged {
-				fmt.Fprintln(t.out, "Repair cannot recover damaged or missing records. The broker skips them. "+
-					"Restore a backup or republish their messages.")
-			}
-			return nil
+			return withHistory(c, t, nil, func(ctx context.Context, url string, h *points.History) error {
+				o.BucketURL = url
+				o.InBucket = func() ([]offload.File, error) {
+					return h.Segments(ctx, vfs.OS{}, filepath.Join(data, backup.OwnerFile), at.Time)
+				}
+				return repairData(t, data, o)
+			})
 		},
 	}
 	f := c.Flags()
@@ -66,7 +68,42 @@ definitions.json.replaced.`,
 	f.StringArrayVar(&assign, "assign", nil, "name an unknown queue, as `ID=VHOST:QUEUE`; repeatable")
 	f.BoolVar(&o.DiscardUnknown, "discard-unknown", false, "delete unknown queues that --assign does not name")
 	f.BoolVar(&o.DryRun, "dry-run", false, "print the steps without changing anything")
+	f.Var(&at, "at", "rebuild the index from the last restore point at or before this time")
+	f.BoolVar(&o.DiscardOffloaded, "discard-offloaded", false, "give up all offloaded messages, if both their index and the bucket are lost")
+	addBucketSettings(f)
+	showBucketFlag(c, "`URL` of the bucket from which to rebuild the index of offloaded stream segments")
 	return c
+}
+
+func repairData(t terminal, data string, o server.RepairOptions) error {
+	damaged := false
+	o.OnDamage = func(d server.Damage) {
+		damaged = true
+		printDamage(t, d)
+	}
+	steps, err := server.Repair(data, o)
+	if errors.Is(err, offload.ErrDamaged) {
+		return fmt.Errorf("%w; if the bucket is lost for good, use --discard-offloaded", err)
+	}
+	if err != nil {
+		return err
+	}
+	for _, step := range steps {
+		fmt.Fprintln(t.out, printable(step))
+	}
+	switch {
+	case len(steps) == 0:
+		fmt.Fprintln(t.out, "The definitions match the journal. Nothing was changed.")
+	case o.DryRun:
+		fmt.Fprintln(t.out, "Dry run. Nothing was changed.")
+	default:
+		fmt.Fprintln(t.out, "Repaired.")
+	}
+	if damaged {
+		fmt.Fprintln(t.out, "Repair cannot recover damaged or missing records. The broker skips them. "+
+			"Restore a backup or republish their messages.")
+	}
+	return nil
 }
 
 func parseAssignments(values []string) (map[uint64]server.QueueName, error) {

@@ -117,11 +117,11 @@ func (r *restoreCommand) fromBucket(ctx context.Context, url string, h *points.H
 	if size <= maxCountedBytes {
 		err = reportRestored(r.t, r.data, "It has ", "")
 	} else {
+		printOffloaded(r.t, url, segments, offloaded)
 		fmt.Fprintf(r.t.out, "To count its queues and messages, run: firemq doctor --data %s\n", r.data)
 	}
 	next := "The bucket was not changed. For a drill, start a broker with --no-links and without --bucket.\n"
 	if segments > 0 {
-		fmt.Fprintf(r.t.out, "Left in the bucket: %s (%s). A broker needs --bucket to read them.\n", count(segments, "offloaded stream segment"), byteSize(offloaded))
 		next = `The bucket was not changed. For a drill, start a broker with --no-links and --bucket. It is a guest, and can
 read those segments only as long as the bucket's owner keeps them. --download makes an independent copy.
 `

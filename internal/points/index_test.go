@@ -227,3 +227,45 @@ func TestLargeIndexDelaysTheListingAndNotTheFirstPoint(t *testing.T) {
 		want(t, "losses", len(n.tier.Losses(1)), 1)
 	})
 }
+
+func TestStalledJournalDoesNotKeepOffloadingFromFreeingTheDisk(t *testing.T) {
+	playIndexed(t, func(t *testing.T, n *indexedNode) {
+		padding := strings.Repeat("m", 5000) // hides the change from a fingerprint
+		n.change(func(content) { n.stalled = true })
+		n.append(segment, padding+"uncommitted"+padding)
+		elapse(time.Minute)
+		n.addCold("7-2.seg", "newer")
+		n.writer.Stop()
+		n.change(func(c content) {
+			n.stalled = false
+			c[segment] = strings.Replace(c[segment], "uncommitted", "replacement", 1)
+		})
+		n.start().wantCurrent()
+	})
+}
+
+func TestRepairTakesOnlyTheDirectorysOwnNewestPoint(t *testing.T) {
+	playIndexed(t, func(t *testing.T, n *indexedNode) {
+		segments := func(of *node, at time.Time) (names string, _ error) {
+			files, err := n.history().Segments(t.Context(), of.disk, testOwnerFile, at)
+			for _, f := range files {
+				names += f.Name + " "
+			}
+			return names, err
+		}
+		older := len(n.history().Points)
+		for _, name := range []string{"8-1.seg", "8-2.seg", "80-1.seg"} {
+			n.set(segmentPath(name), name)
+			elapse(testInterval)
+		}
+		want(t, "segments", must.Get(segments(n.node, time.Time{}))(t), "7-1.seg 8-1.seg ")
+		_, err := segments(newNode(t, n.store), time.Time{})
+		wantError(t, err, "another data directory")
+		for _, id := range n.history().Points[older:] {
+			must.Succeed(t, n.store.Delete(t.Context(), id.key()))
+		}
+		_, err = segments(n.node, time.Time{})
+		wantError(t, err, "newest restore points")
+		want(t, "older segments", must.Get(segments(n.node, time.Now()))(t), "7-1.seg ")
+	})
+}

@@ -42,6 +42,8 @@ type ownership struct {
 	Sequence int64  `json:"sequence"`           // the last one used
 	Cleaned  int64  `json:"cleaned"`            // the sequence of the last cleanup
 	Acquired int64  `json:"acquired,omitempty"` // the points up to this sequence may be another directory's
+	// The points up to this sequence may have bytes that the journal has never committed.
+	Uncommitted int64 `json:"uncommitted,omitempty"`
 
 	Point time.Time `json:"point,omitzero"` // the time of the newest point before the last upload
 }
@@ -62,6 +64,7 @@ func (o *ownership) takeOver(h *History, objects objectListing) {
 	o.Sequence = newest
 	o.Cleaned = newest
 	o.Acquired = newest
+	o.Uncommitted = 0
 }
 
 type ownershipFile struct {

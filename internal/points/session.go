@@ -17,6 +17,8 @@ const (
 	pollInterval = time.Minute
 	// maxChainAge bounds the points that a restore reads. Normally, each cleanup starts a chain earlier.
 	maxChainAge = cleanupInterval + 5*time.Minute
+	// stalledAfter is longer than a commit takes, unless the journal waits for disk space.
+	stalledAfter = 2 * time.Second
 )
 
 // session is the work of one writer ID, from its first contact with the bucket on. One goroutine calls
@@ -76,7 +78,7 @@ func openSession(ctx context.Context, o *Options, takeOver bool) (*session, erro
 	}
 	if len(h.Points) > 0 {
 		previous, own := previousPoint(h, &owner)
-		if err := s.adopt(ctx, h, previous, !own || o.NoSync); err != nil {
+		if err := s.adopt(ctx, h, previous, !own || o.NoSync || previous.Sequence <= owner.Uncommitted); err != nil {
 			return nil, err
 		}
 		s.pollFrom = previous.Base
@@ -209,7 +211,7 @@ func (s *session) writePoint(ctx context.Context, pin bool, due ...string) error
 	if err != nil {
 		return err
 	}
-	if err := disk.AwaitCommit(ctx); err != nil {
+	if err := s.awaitCommit(disk, id); err != nil {
 		return err
 	}
 	if err := s.publish(ctx, id); err != nil {
@@ -219,6 +221,33 @@ func (s *session) writePoint(ctx context.Context, pin bool, due ...string) error
 	}
 	s.revision = revision
 	return nil
+}
+
+// awaitCommit stops waiting when segments are due, because the journal may need the space that offloading
+// frees. Such a point restores like any other, but a failover can replace its last bytes. The next writer
+// must therefore compare all of them.
+func (s *session) awaitCommit(disk *local, id ID) error {
+	if s.Tier == nil {
+		return disk.AwaitCommit(disk.ctx)
+	}
+	ctx, cancel := context.WithCancel(disk.ctx)
+	defer cancel()
+	result := make(chan error)
+	go func() { result <- disk.AwaitCommit(ctx) }()
+	for {
+		select {
+		case err := <-result:
+			return err
+		case <-time.After(stalledAfter):
+		}
+		due, paused := s.Segments.Due(s.Shortage())
+		if len(due.Names) > 0 && paused == nil {
+			cancel()
+			<-result
+			_, err := s.claim(func(o *ownership) { o.Uncommitted = id.Sequence })
+			return err
+		}
+	}
 }
 
 // sendGaps uploads the bytes that the bucket lacks, and returns the sequence that it has claimed.

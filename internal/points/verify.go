@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/firemq/firemq/internal/bucket"
+	"github.com/firemq/firemq/internal/offload"
 )
 
 // VerifyOptions configure History.Verify.
@@ -97,6 +98,23 @@ func (h *History) Verify(ctx context.Context, o VerifyOptions) (r Report, err er
 	slices.SortFunc(r.Broken, compareIDs)
 	r.Problems = slices.Sorted(maps.Keys(problems))
 	return r, nil
+}
+
+// VerifyIndex describes the objects of an index that the listing lacks, unless their loss is acknowledged.
+func (h *History) VerifyIndex(ctx context.Context, index *offload.Listing) (problems []string, _ error) {
+	objects, err := listObjects(ctx, h.store)
+	if err != nil {
+		return nil, err
+	}
+	for segment := range index.Files() {
+		f := fileOf(segment)
+		for _, e := range f.Extents {
+			if err := objects.check(e); err != nil && !e.lost {
+				problems = append(problems, describeOffloaded(part{e, f.Name}, fmt.Errorf("%s: %w", e.Object, err)))
+			}
+		}
+	}
+	return problems, nil
 }
 
 func describeOffloaded(p part, cause error) string {
