@@ -41,6 +41,7 @@ func keyEffects() []keyEffect {
 		return names
 	}
 	retries := func(n *testNode) string { return fmt.Sprint(n.retryDelays("q", n.rejectHead)) }
+	offloading := func(n *testNode) string { return fmt.Sprint(n.stream("q").Stream().Settings().Offloading(nil)) }
 	dedup := needs(enabled("x-message-deduplication"))
 	return []keyEffect{
 		{number("message-ttl", 10), nil, contents, ""},
@@ -143,6 +144,8 @@ func keyEffects() []keyEffect {
 		{number("min-compaction-lag-ms", 60_000), compactedStream, compactedOnce, "a1 a2 - b1 c1"},
 		{number("max-compaction-lag-ms", 1), compactedStream, compactedTwice, "a2 - c1 b2 d1"},
 		{word("min-cleanable-dirty-ratio", "0.01"), compactedStream, compactedTwice, "a2 - c1 b2 d1"},
+		{number("local-retention-bytes", 0), table.Table{streamType}, offloading, "{true false 0 -1}"},
+		{number("local-retention-ms", 5), table.Table{streamType}, offloading, "{true false -1 5}"},
 		{key: number("stream-filter-size-bytes", 16)},
 		{key: number("initial-cluster-size", 3)},
 	}
@@ -175,6 +178,7 @@ func TestEveryAcceptedKeyHasAnEffectOrIsListedAsIgnored(t *testing.T) {
 				}
 				tested++
 				with, without := newTestNode(t), newTestNode(t)
+				with.b.streams.host.HasBucket = true
 				without.classic("q", base...)
 				var ignored []string
 				if isArgument {

@@ -49,7 +49,7 @@ func (q *Queue) Ignored() []string {
 
 // PutPolicy makes or replaces the policy of that name in its vhost and applies it at once to what
 // exists: queues over a new limit shrink, leases and expiries start. Any goroutine, no lock held.
-// Errors: NotFound (the vhost), and those of PolicyUpdate.Put.
+// Errors: those of PolicyUpdate.Put and Commit.
 func (b *Broker) PutPolicy(d PolicyDef) *Error {
 	u := NewPolicyUpdate(b)
 	if e := u.Put(d); e != nil {

@@ -37,8 +37,6 @@ func NewPolicyUpdate(b *Broker) *PolicyUpdate {
 func (u *PolicyUpdate) Put(d PolicyDef) *Error {
 	var err error
 	switch {
-	case d.NeedsFormat11():
-		err = u.b.requireFormat(dataformat.Offloading)
 	case d.NeedsFormat10():
 		err = u.b.requireFormat(dataformat.RabbitMQ43)
 	case policy.SetsCompaction(d.Definition):
@@ -79,9 +77,12 @@ func (u *PolicyUpdate) Run(r *Review) *Error {
 	return u.Commit()
 }
 
-// Commit stores the changes, which then govern new objects. Apply must follow, also after the error
-// NotFound for a vhost.
+// Commit stores the changes, which then govern new objects. Apply must follow, also after an error.
+// Errors: NotFound (a vhost), PreconditionFailed (a cluster node cannot store the keys of tiered storage).
 func (u *PolicyUpdate) Commit() (e *Error) {
+	if e := u.enableOffloading(); e != nil {
+		return e
+	}
 	for _, vhost := range slices.Sorted(maps.Keys(u.changes)) {
 		for batch := range slices.Chunk(u.changes[vhost], policiesPerRecord) {
 			u.b.topo.Lock()
@@ -98,6 +99,24 @@ func (u *PolicyUpdate) Commit() (e *Error) {
 		}
 	}
 	return e
+}
+
+// enableOffloading raises a cluster's version, because a leader of an earlier release would drop the keys
+// of tiered storage. That step is final, so a preview must not take it.
+func (u *PolicyUpdate) enableOffloading() *Error {
+	i := slices.IndexFunc(u.puts, PolicyDef.NeedsFormat11)
+	enable := u.b.opt.Offloading.MayOffload
+	if i < 0 || enable == nil {
+		return nil
+	}
+	err := enable()
+	if err != nil && !u.Imported {
+		return refuse(PreconditionFailed, "cannot set a local retention in policy '%s': %v", u.puts[i].Name, err)
+	}
+	if err != nil {
+		u.b.log.Warn("a leader of an earlier release would drop the policy's local retention", "policy", u.puts[i].Name, "error", err)
+	}
+	return nil
 }
 
 // Apply reconfigures the existing exchanges and queues.

@@ -296,7 +296,7 @@ var testArrows = map[string][]string{
 	"broker/internal/streams":           {"frames/amqp", "internal/frames/kafka/kafkatest"},
 	"internal/frames/kafka":             {"internal/frames/kafka/kafkatest"},
 	"session/kafka/internal/kafkagroup": {"broker/message", "frames/amqp", "internal/frames/kafka/kafkatest", "internal/vfs"},
-	"session/kafka":                     {"frames/amqp", "internal/scramtest", "internal/frames/kafka/kafkatest", "internal/vfs", "session/internal/sessiontest"},
+	"session/kafka":                     {"frames/amqp", "internal/scramtest", "internal/bucket/ranged", "internal/offload", "internal/frames/kafka/kafkatest", "internal/vfs", "session/internal/sessiontest"},
 	"broker/auth":                       {"internal/scramtest"},
 	"test/kafka":                        {"internal/frames/kafka/kafkatest", "internal/scramtest", "internal/cluster/status", "mgmt/api"},
 

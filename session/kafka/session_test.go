@@ -53,12 +53,17 @@ type upgrading struct {
 func (u upgrading) ReadableFormat() int { return int(cmp.Or(u.format.Load(), math.MaxInt32)) }
 
 func newScene(t testing.TB, journal string) *scene {
+	return newSceneWith(t, journal, broker.Offloading{})
+}
+
+func newSceneWith(t testing.TB, journal string, offloading broker.Offloading) *scene {
 	s := &scene{TB: t}
 	var err error
 	s.broker, _, err = broker.Open(broker.Options{
 		Start: broker.Snapshot{VHosts: []string{"/"}}, JournalDir: journal, FS: upgrading{&vfs.Faults{FS: vfs.NewMem(), Check: s.disk.Check}, &s.format},
-		Audit:  slog.New(slog.NewTextHandler(&s.audit, nil)),
-		Codecs: map[message.Encoding]message.Codec{message.AMQP: amqp.PropertyCodec{}},
+		Offloading: offloading,
+		Audit:      slog.New(slog.NewTextHandler(&s.audit, nil)),
+		Codecs:     map[message.Encoding]message.Codec{message.AMQP: amqp.PropertyCodec{}},
 	})
 	if err != nil || s.broker.AddFirstUser("guest", "guest") != nil {
 		t.Fatal(err)

@@ -73,7 +73,7 @@ func TestSettingsWithoutAnImplementationAreRefused(t *testing.T) {
 		c := s.dial()
 		for name, value := range map[string]string{
 			"min.insync.replicas": "2", "unclean.leader.election.enable": "true", "max.message.bytes": "1048577",
-			"errors.deadletterqueue.group.enable": "true", "message.timestamp.type": "never",
+			"errors.deadletterqueue.group.enable": "true", "message.timestamp.type": "never", remoteStorage: "true",
 		} {
 			initial := c.get(name)
 			s.equal("set "+name, c.set(name, value), wire.InvalidConfig)

@@ -57,7 +57,7 @@ var (
 // planTiering applies Kafka's rules, each only to a request that changes one of its settings. A policy or
 // the removal of the bucket can break them later, and must not block other changes.
 func (p *configPlan) planTiering() *wire.Error {
-	before, own := p.s.valueOf(p.current, findSetting(remoteStorage))
+	before, _ := p.s.valueOf(p.current, findSetting(remoteStorage))
 	wanted, changed := p.values[remoteStorage]
 	after := policy.Offloading{Enabled: wanted == "true", Suspended: p.values[copyDisable] == "true"}
 	if p.current.stream != nil {
@@ -72,8 +72,12 @@ func (p *configPlan) planTiering() *wire.Error {
 		return cmp.Or(p.checkObstacles(before == "true"), p.checkLocalLimit(localBytes, "retention.bytes", after.Suspended),
 			p.checkLocalLimit(localMillis, retentionMillis, after.Suspended))
 	}
+	stored, _ := p.s.storedValue(p.current.stream, findSetting(remoteStorage))
 	// A topic that has only inherited the setting can opt out while that deletes nothing.
-	p.deleteOffloaded = changed && own || wanted == "false" && p.current.offloaded
+	p.deleteOffloaded = changed && stored == "true" || wanted == "false" && p.current.offloaded
+	if !p.deleteOffloaded && p.current.offloaded {
+		return p.checkObstacles(true)
+	}
 	if p.deleteOffloaded && p.result(deleteOnDisable) != "true" {
 		return errKeepsRemoteData
 	}
