@@ -32,10 +32,14 @@ const (
 )
 
 func (s *Server) bucketStatus() api.BucketStatus {
-	if s.opt.Bucket == nil {
-		return api.BucketStatus{State: api.BucketOff}
+	status := api.BucketStatus{State: api.BucketOff}
+	if s.opt.Bucket != nil {
+		status = s.opt.Bucket.Status()
 	}
-	return s.opt.Bucket.Status()
+	if s.opt.Offload != nil {
+		status.Offload = s.opt.Offload()
+	}
+	return status
 }
 
 func getBucket(r *request) error {

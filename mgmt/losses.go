@@ -1,6 +1,6 @@
 package mgmt
 
-// deleteLosses acknowledges the losses behind the finding journal-damaged.
+// deleteLosses acknowledges the losses behind the findings journal-damaged and offload-objects-lost.
 func deleteLosses(r *request) error {
 	n := 0
 	if r.s.opt.Storage != nil {

@@ -26,6 +26,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/admission"
+	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
 	"github.com/firemq/firemq/mgmt/internal/metrics"
 	"github.com/firemq/firemq/mgmt/internal/stats"
@@ -68,6 +69,8 @@ type Options struct {
 	Archive func(ctx context.Context, b *broker.Broker, localOnly bool) (archive io.ReadCloser, size int64, err error)
 	// Bucket is the continuous backup; nil: it is off.
 	Bucket Bucket
+	// Offload returns the state of tiered storage without blocking. It and its result may be nil.
+	Offload func() *api.OffloadStatus
 
 	// Admin is a Unix socket on which a request without credentials has every right. Metrics is a TCP
 	// listener for /metrics and /healthz only. Either may be nil. Close closes them.

@@ -59,6 +59,10 @@ type doctor struct {
 	onlyUser      string // the reader sees only this user's connections; empty: all connections
 	administrator bool   // the reader may see permissions
 
+	// Set by offloading.
+	lostObjects  map[string][]api.OffloadLoss // by the stream's ID
+	awaitsBucket bool                         // a consumer waits for a download
+
 	// The offline MQTT sessions of the vhost that is being checked, by queue; nil until needed.
 	offline      map[string]MQTTOfflineQueue
 	offlineVHost string
@@ -79,6 +83,7 @@ func (d *doctor) report(vhosts []string) api.Report {
 	d.diskUsage(vhosts)
 	d.dataDirectory()
 	d.bucket()
+	d.offloading()
 	applied := make(map[*policy.Policy]bool)
 	for _, v := range vhosts {
 		d.queues(v, applied)
@@ -238,6 +243,7 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 	if v.Stream != nil { // a stream keeps its messages, and drops the oldest, by design
 		d.streamTime(q, found)
 		d.streamLimits(q, v, found)
+		d.streamOffloading(q, found)
 		reportCompaction(v.Stream.Compaction, found)
 		d.streamConsumers(q, found)
 		return

@@ -15,7 +15,7 @@ type Storage struct {
 	Notices   []string // corrections made at startup; they name no vhost or queue
 	Losses    []Loss   // not yet acknowledged, oldest first
 
-	// Acknowledge clears Losses for good and returns their number. It may be nil.
+	// Acknowledge clears Losses and those of offloaded segments for good, and returns their number. It may be nil.
 	Acknowledge func() (int, error)
 
 	// NotPersistent says where the data directory is, if it would not outlive its container.

@@ -82,6 +82,10 @@ func (d *doctor) streamConsumers(stream *broker.Queue, found func(severity, code
 		}
 		cause := fmt.Sprintf("%s is at offset %d and lags by %s.", who, p.Position, count(int(p.Lag), "message", "messages"))
 		switch {
+		case trend.Stalled && trend.Idle >= d.patience && d.awaitsBucket && !p.NoCredit && p.Position < stream.Stream().OffloadedEnd():
+			found(api.Warning, "stream-consumer-stalled",
+				fmt.Sprintf("A stream consumer has not advanced for %s.", lasted(trend.Idle)), cause+" Its next message is only in the bucket.",
+				`Run "firemq ctl bucket status". If the bucket works, check whether the client is hung.`)
 		case trend.Stalled && trend.Idle >= d.patience:
 			reason := " It has reached its prefetch limit, has granted no credit, or is not reading its socket."
 			if p.NoCredit {

@@ -17,6 +17,7 @@ func init() {
 		"bucket":             {good: []sample{{"s3://acme/mq", ""}, {"s3://acme", ""}}},
 		"bucket-interval":    {good: []sample{{"100ms", ""}, {"1h", ""}}, bad: []sample{{"0", "between 100ms and 1h"}}},
 		"bucket-keep":        {good: []sample{{"1h", ""}, {"168h", ""}}, bad: []sample{{"24", "between 1h"}}},
+		"bucket-cache":       {good: []sample{{"1MiB", ""}, {"2GiB", ""}}, bad: []sample{{"64", "at least 1MiB"}}},
 		"bucket-credentials": {good: []sample{{"role", ""}, {"static", ""}}, bad: []sample{{"iam", "static, role"}}},
 
 		"bucket-endpoint": names, "bucket-region": names, "bucket-ca-file": names, "bucket-kms-key": names,
@@ -87,7 +88,7 @@ func TestBucketKeysAreLive(t *testing.T) {
 	changed, restart := running.Adopt(next)
 	want := BucketOptions{
 		URL: "s3://acme/a", Endpoint: "http://127.0.0.1:1", Credentials: "static", AccessKey: "HUSH4", SecretKey: "HUSH5",
-		Interval: 10 * time.Second, Keep: 24 * time.Hour,
+		Interval: 10 * time.Second, Keep: 24 * time.Hour, Cache: 64 << 20,
 	}
 	if running.Options.Bucket != want || len(restart) != 1 || strings.Contains(fmt.Sprint(changed), "HUSH") {
 		t.Errorf("options %+v, changed %v, restart %v", running.Options.Bucket, changed, restart)

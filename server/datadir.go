@@ -101,7 +101,8 @@ func (s *Server) storage() (st mgmt.Storage) {
 		for _, l := range losses {
 			s.log.Info("loss acknowledged", "found", l.Time, "file", l.File, "offset", l.Offset, "reason", l.Reason)
 		}
-		return len(losses), err
+		objects, offloadErr := dir.Tier.Acknowledge()
+		return len(losses) + objects, errors.Join(err, offloadErr)
 	}
 	for _, l := range dir.Losses() {
 		st.Losses = append(st.Losses, mgmt.Loss{Time: l.Time, File: l.File, Reason: l.Reason})

@@ -15,7 +15,7 @@ import (
 func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	o.MetricsPerObject, o.Node = s.opt.MetricsPerObject, s.nodeName()
 	if !s.opt.Ephemeral {
-		o.Archive = s.backup
+		o.Archive, o.Offload = s.backup, s.offloadStatus
 	}
 	if s.bucket != nil {
 		o.Bucket = s.bucket

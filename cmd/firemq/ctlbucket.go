@@ -17,13 +17,13 @@ import (
 )
 
 const takeOverEffect = `This broker's data will become the newest restore point. The other broker's points will expire
-after %s, and data that only they hold is then lost. Stop the other broker first.
-To get its data instead, use firemq restore.`
+after %s, and data that only they hold is then lost. That includes its offloaded stream segments,
+which have no other copy. Stop the other broker first. To get its data instead, use firemq restore.`
 
 func (x *ctl) bucketVerb() *cobra.Command {
 	var yes bool
 	var timeout time.Duration
-	status := x.verb("status", "Show the state of continuous backup", func([]string) error {
+	status := x.verb("status", "Show the state of continuous backup and tiered storage", func([]string) error {
 		return x.showBucket(x.readBucket())
 	})
 	sync := x.verb("sync", "Write a restore point with everything that is confirmed, and wait for it", func([]string) error {
@@ -104,6 +104,8 @@ func (x *ctl) showBucket(b api.BucketStatus, err error) error {
 		return err
 	case x.asJSON:
 		return x.printJSON(b)
+	case b.State == api.BucketOff && b.Offload != nil:
+		return x.printFacts(append([][2]string{{"State", "off"}}, offloadFacts(b.Offload)...))
 	case b.State == api.BucketOff:
 		return x.say("continuous backup is off: start the broker with --bucket")
 	}
@@ -121,8 +123,7 @@ func (x *ctl) showBucket(b api.BucketStatus, err error) error {
 	if b.MissingObjects > 0 {
 		missing = count(b.MissingObjects, "object") + "; see firemq bucket verify"
 	}
-	w := tabwriter.NewWriter(x.t.out, 0, 0, 2, ' ', 0)
-	for _, row := range [][2]string{
+	return x.printFacts(append([][2]string{
 		{"Bucket", b.URL},
 		{"State", cmp.Or(bucketStates[b.State], b.State)},
 		{"Writer", b.Writer},
@@ -135,7 +136,34 @@ func (x *ctl) showBucket(b api.BucketStatus, err error) error {
 		{"Cleanup error", b.CleanupError},
 		{"Missing", missing},
 		{"Damaged files", strings.Join(b.DamagedFiles, ", ")},
-	} {
+	}, offloadFacts(b.Offload)...))
+}
+
+// offloadFacts is empty until a stream uses tiered storage. o may be nil.
+func offloadFacts(o *api.OffloadStatus) [][2]string {
+	if o == nil || o.Segments == 0 && o.Requests == 0 && o.Paused == "" {
+		return nil
+	}
+	var lost string
+	if o.LostObjects > 0 {
+		lost = count(o.LostObjects, "object") + " of offloaded segments; see firemq ctl diagnose"
+	}
+	return [][2]string{
+		{"Offloaded", fmt.Sprintf("%s in %s", byteSize(o.Bytes), count(o.Segments, "segment"))},
+		{"Cold reads", fmt.Sprintf("%s, %s (%d failed), %s waiting",
+			byteSize(o.ColdReadBytes), count(int(o.Requests), "request"), o.FailedRequests, count(o.WaitingReaders, "reader"))},
+		{"Cache", fmt.Sprintf("%s of %s", byteSize(o.CacheBytes), byteSize(o.CacheLimit))},
+		{"Wrong bucket", o.BucketError},
+		{"Offloading paused", o.Paused},
+		{"Read error", o.ReadError},
+		{"Lost", lost},
+	}
+}
+
+// printFacts prints the names that have a value.
+func (x *ctl) printFacts(rows [][2]string) error {
+	w := tabwriter.NewWriter(x.t.out, 0, 0, 2, ' ', 0)
+	for _, row := range rows {
 		if row[1] != "" {
 			fmt.Fprintf(w, "%s\t%s\n", row[0], printable(row[1]))
 		}

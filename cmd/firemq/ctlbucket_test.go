@@ -20,6 +20,10 @@ func TestCtlBucket(t *testing.T) {
 		json.NewEncoder(w).Encode(api.BucketStatus{URL: "s3://acme/mq", State: api.BucketGuest, KeepSeconds: 7200, Error: "denied\x1b[2J"})
 	}))
 	defer guest.Close()
+	stranded := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		json.NewEncoder(w).Encode(api.BucketStatus{State: api.BucketOff, Offload: &api.OffloadStatus{Segments: 2, BucketError: "set --bucket"}})
+	}))
+	defer stranded.Close()
 	older := httptest.NewServer(http.NotFoundHandler())
 	defer older.Close()
 	off := brokerEnv(t)["FIREMQ_HTTP_URL"]
@@ -35,6 +39,8 @@ func TestCtlBucket(t *testing.T) {
 		{guest.URL, "take-over", "", 1, "use --yes", ""},
 		{guest.URL, "take-over", "y\n", 0, "expire\nafter 2h,", "/api/bucket/take-over?timeout=600"},
 		{guest.URL, "take-over --yes", "", 0, "s3://acme/mq", "/api/bucket/take-over?timeout=600"},
+		{guest.URL, "take-over", "n\n", 1, "its offloaded stream segments", ""},
+		{stranded.URL, "status", "", 0, "Wrong bucket  set --bucket", ""},
 		{older.URL, "status", "", 1, "upgrade it", ""},
 		{off, "status", "", 0, "with --bucket", ""},
 		{off, "sync", "", 1, "with --bucket", ""},

@@ -10,7 +10,7 @@ import (
 )
 
 func (x *ctl) acknowledgeLossesVerb() *cobra.Command {
-	return x.verb("acknowledge-losses", "Clear the journal-damaged finding after dealing with the lost messages", func([]string) error {
+	c := x.verb("acknowledge-losses", "Accept the loss of messages on the disk or in the bucket", func([]string) error {
 		body, err := x.call("DELETE", api.Path("losses"), nil)
 		if err != nil {
 			return err
@@ -24,4 +24,9 @@ func (x *ctl) acknowledgeLossesVerb() *cobra.Command {
 		}
 		return x.say("%d losses acknowledged", result.Acknowledged)
 	})
+	c.Long = `Acknowledge-losses clears the findings journal-damaged and offload-objects-lost.
+
+Consumers that wait for a lost object of an offloaded segment then skip its messages, in all streams.
+Run firemq ctl diagnose first to see these streams.`
+	return c
 }

@@ -66,6 +66,9 @@ func (x *ctl) show(p []byte, columns []column) error {
 	if !slices.ContainsFunc(rows, func(row map[string]any) bool { return row["state"] == "paused" }) {
 		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == pausedColumn })
 	}
+	if !slices.ContainsFunc(rows, isOffloaded) {
+		columns = slices.DeleteFunc(columns, func(c column) bool { return slices.Contains(tierColumns, c) })
+	}
 	if !slices.ContainsFunc(rows, isCompacted) {
 		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == compactedColumn })
 	}
@@ -246,7 +249,7 @@ func sortQuery(heading, kind string, columns []column) (string, error) {
 		if strings.EqualFold(c.head, heading) {
 			isCount := strings.HasPrefix(c.field, "messages") || strings.HasSuffix(c.field, "_count") ||
 				c.field == "consumers" || c.field == "channels" || c == lagColumn || c == maxLagColumn ||
-				c.field == "message_bytes" || c.field == "lag"
+				strings.HasSuffix(c.field, "_bytes") || c.field == "lag"
 			return fmt.Sprintf("?sort=%s&sort_reverse=%t", c.field, isCount), nil
 		}
 		headings = append(headings, strings.ToLower(c.head))

@@ -25,18 +25,20 @@ var (
 	storedColumn = column{"STORED", "messages_stored"}
 	// compactedColumn is shown only if a stream is compacted.
 	compactedColumn = column{"COMPACTED", "compacted"}
+	// tierColumns are shown only if a row has offloaded bytes.
+	tierColumns = []column{{"LOCAL", "local_bytes"}, {"OFFLOADED", "offloaded_bytes"}}
 
-	streamColumns = []column{{"NAME", "name"}, {"STORED", "messages"}, {"BYTES", "message_bytes"}, {"FIRST", "first_offset"},
-		{"LAST", "committed_offset"}, {"SEGMENTS", "segments"}, {"CONSUMERS", "consumers"}, maxLagColumn, compactedColumn}
+	streamColumns = append([]column{{"NAME", "name"}, {"STORED", "messages"}, {"BYTES", "message_bytes"}, {"FIRST", "first_offset"},
+		{"LAST", "committed_offset"}, {"SEGMENTS", "segments"}, {"CONSUMERS", "consumers"}, maxLagColumn, compactedColumn}, tierColumns...)
 	streamConsumerColumns = []column{{"STREAM", "queue.name"}, {"NAME", "consumer_name"}, {"OFFSET", "offset"}, lagColumn,
 		{"CREDIT", "credits"}, {"STATE", "activity_status"}, {"USER", "channel_details.user"}, {"TAG", "consumer_tag"},
 		{"CONNECTION", "channel_details.connection_name"}}
 	streamPublisherColumns = []column{{"STREAM", "queue.name"}, {"NAME", "reference"}, {"ID", "publisher_id"}, {"PUBLISHED", "published"},
 		{"CONFIRMED", "confirmed"}, {"ERRORED", "errored"}, {"USER", "connection_details.user"}, {"CONNECTION", "connection_details.name"}}
-	superStreamColumns = []column{{"NAME", "name"}, {"PARTITIONS", "partition_count"}, {"STORED", "messages"}, {"BYTES", "message_bytes"},
-		{"CONSUMERS", "consumers"}, maxLagColumn}
-	partitionColumns = []column{{"PARTITION", "name"}, {"KEY", "binding_key"}, {"STORED", "messages"}, {"BYTES", "message_bytes"},
-		{"CONSUMERS", "consumers"}, maxLagColumn}
+	superStreamColumns = append([]column{{"NAME", "name"}, {"PARTITIONS", "partition_count"}, {"STORED", "messages"}, {"BYTES", "message_bytes"},
+		{"CONSUMERS", "consumers"}, maxLagColumn}, tierColumns...)
+	partitionColumns = append([]column{{"PARTITION", "name"}, {"KEY", "binding_key"}, {"STORED", "messages"}, {"BYTES", "message_bytes"},
+		{"CONSUMERS", "consumers"}, maxLagColumn}, tierColumns...)
 	kafkaGroupColumns = []column{{"NAME", "name"}, {"STATE", "state"}, {"MEMBERS", "member_count"},
 		{"PARTITIONS", "partition_count"}, {"LAG", "lag"}}
 )
@@ -90,6 +92,8 @@ func showAsStream(row map[string]any) {
 }
 
 func isCompacted(row map[string]any) bool { return row["compaction"] != nil }
+
+func isOffloaded(row map[string]any) bool { return cmp.Or(cell(row, "offloaded_bytes"), "0") != "0" }
 
 func (x *ctl) superStreamVerbs() []*cobra.Command {
 	show := x.verb("show-super-stream SUPER-STREAM", "List the partitions of a super stream", func(a []string) error {

@@ -225,6 +225,16 @@ var rows = []row{
 			{"failed", `sum(rate(firemq_bucket_request_failures_total{i}[$__rate_interval]))`},
 		}},
 	}},
+	{"Tiered storage", []panel{
+		{line, "Stream size", bytesIn, "", []query{
+			{"on disk", `sum(firemq_stream_local_bytes{i})`},
+			{"offloaded", `sum(firemq_stream_offloaded_bytes{i})`},
+		}},
+		{line, "Cold reads", bytesPS, "Downloads far above reads mean that the cache is too small", []query{
+			{"read", `sum(rate(firemq_offload_read_bytes_total{i}[$__rate_interval]))`},
+			{"downloaded", `sum(rate(firemq_offload_downloaded_bytes_total{i}[$__rate_interval]))`},
+		}},
+	}},
 	{"Cluster", []panel{
 		{line, "Leader", count, "1 on the leader. A standalone broker always leads.", one("{{instance}}",
 			`firemq_cluster_is_leader{i}`)},

@@ -119,6 +119,7 @@ bucket:
   url: "" # s3://BUCKET/PREFIX, or file:///PATH on a volume in extraVolumes that all pods share
   interval: "" # between restore points; empty for 10s
   keep: "" # how far back a restore can go; empty for 24h
+  cache: "" # memory for reading offloaded streams; empty for 64MiB
   endpoint: "" # empty for Amazon S3
   region: ""
   kmsKey: ""

@@ -243,6 +243,38 @@ groups:
           summary: "The continuous backup found damaged files on the disk of {{ $labels.instance }}"
           runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#continuous-backup-fails
 
+      # Tiered storage. Only the leader reports these series.
+
+      - alert: FireMQOffloadBucketWrong
+        expr: firemq_offload_bucket_wrong == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} lacks the bucket of its offloaded messages"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/tiered-storage.md#bucket-faults
+
+      - alert: FireMQOffloadObjectsLost
+        expr: firemq_offload_lost_objects > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The bucket of {{ $labels.instance }} has lost offloaded messages"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/tiered-storage.md#bucket-faults
+
+      - alert: FireMQOffloadPaused
+        expr: firemq_offload_paused == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot offload stream segments, so they fill its disk"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/tiered-storage.md#bucket-faults
+
+      - alert: FireMQOffloadReadsFailing
+        expr: firemq_offload_reads_failing == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Consumers of {{ $labels.instance }} wait, because it cannot download offloaded messages"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/tiered-storage.md#bucket-faults
+
       # Security
 
       - alert: FireMQCertificateExpiring

@@ -30,6 +30,39 @@ type BucketStatus struct {
 	Requests       map[string]int64 `json:"requests,omitempty"` // by operation: put, get, list and delete
 	FailedRequests int64            `json:"failed_requests"`
 	UploadedBytes  int64            `json:"uploaded_bytes"`
+
+	// Offload is absent on a follower. Without a bucket, it is present if streams have offloaded segments.
+	Offload *OffloadStatus `json:"offload,omitempty"`
+}
+
+// OffloadStatus is the state of tiered storage.
+type OffloadStatus struct {
+	Segments       int   `json:"segments"` // that are only in the bucket
+	Bytes          int64 `json:"bytes"`
+	CacheBytes     int64 `json:"cache_bytes"`
+	CacheLimit     int64 `json:"cache_limit"`
+	WaitingReaders int   `json:"waiting_readers"`
+
+	// Totals since the broker's start or election. A request counts once with all its retries.
+	ColdReadBytes   int64 `json:"cold_read_bytes"`
+	DownloadedBytes int64 `json:"downloaded_bytes"`
+	Requests        int64 `json:"requests"`
+	FailedRequests  int64 `json:"failed_requests"`
+
+	BucketError string `json:"bucket_error,omitempty"` // there is no bucket, or it lacks the segments
+	Paused      string `json:"paused,omitempty"`       // why segments that are due stay on disk
+	ReadError   string `json:"read_error,omitempty"`   // of the last download
+
+	// Losses has up to 1,000 of the unacknowledged losses, and LostObjects is its length.
+	LostObjects int           `json:"lost_objects"`
+	Losses      []OffloadLoss `json:"losses,omitempty"`
+}
+
+// OffloadLoss is a missing or damaged object of an offloaded segment.
+type OffloadLoss struct {
+	Segment string `json:"segment"` // the file name, which begins with the stream's ID and a hyphen
+	Object  string `json:"object"`  // the key below the bucket's prefix
+	Cause   string `json:"cause"`
 }
 
 // The values of BucketStatus.State.

@@ -21,12 +21,16 @@ export async function bucketStatus(signal) {
 
 /** @param {Record<string, any>} b */
 export function bucketCard(b) {
+  const o = b.offload ?? {};
   const problems = [
     WARNINGS[b.state],
     b.error && `The last upload failed: ${b.error}`,
     b.cleanup_error && `The last cleanup failed: ${b.cleanup_error}`,
     b.missing_objects > 0 && `Missing objects: ${num(b.missing_objects)}`,
     b.damaged_files && `Damaged local files: ${b.damaged_files.join(", ")}`,
+    o.paused && `Offloading is paused: ${o.paused}`,
+    o.read_error && `The last cold read failed: ${o.read_error}`,
+    o.lost_objects > 0 && `Lost objects of offloaded segments: ${num(o.lost_objects)}`,
   ].filter(Boolean);
   return card("Continuous backup",
     h("p", {}, b.error ? badge("failing", "State", "warn") : badge(b.state, "State", COLOURS[b.state]), " ", b.url),
@@ -39,6 +43,8 @@ export function bucketCard(b) {
       ["Newest", b.newest_point && date(b.newest_point)],
       ["Stored", b.writer && bytes(b.stored_bytes)],
       ["Pending", b.writer && bytes(b.pending_bytes)],
+      ["Offloaded", o.segments ? bytes(o.bytes) : null],
+      ["Cold reads", o.segments ? bytes(o.cold_read_bytes) : null],
     ]),
     problems.map((text) => h("p", {}, text)),
     problems.length > 0 && h("p", {}, anchor("Show causes and fixes", "health")));

@@ -15,6 +15,7 @@ const MARKS = {
   "x-dead-letter-exchange": ["DLX", "Dead letter exchange"], "x-max-priority": ["Pri", "Max priority"],
   "x-single-active-consumer": ["SAC", "Single active consumer"], "x-max-age": ["Age", "Max age"],
   "x-retention-ms": ["Ret", "Retention in ms"], "x-delayed-retry-type": ["Retry", "Delayed retry"],
+  "x-local-retention-bytes": ["Local B", "Local retention in bytes"], "x-local-retention-ms": ["Local", "Local retention in ms"],
 };
 
 export const features = (q) => [
@@ -31,6 +32,13 @@ export const features = (q) => [
 const r = (q, name) => rate(q.message_stats?.[`${name}_details`]?.rate);
 
 const compactionState = (c) => (c.error ? `Failing: ${c.error}` : `${plural(c.removed_messages, "message")} removed, ${bytes(c.dirty_bytes)} waiting`);
+
+/** @param {Record<string, any>} q */
+const tiers = (q) => [
+  ["On disk", `${bytes(q.local_bytes)}, from offset ${num(q.first_local_offset)}`],
+  ["Offloaded", `${bytes(q.offloaded_bytes)} in ${plural(q.offloaded_segments, "segment")}`],
+  ["Cold reads", bytes(q.cold_read_bytes)],
+];
 
 /** @param {Record<string, any>} q */
 function consumerState(q) {
@@ -184,6 +192,7 @@ function queue(ctx, vhost, name) {
       ["Oldest ready message", q.oldest_message_age > 0 ? `since ${date(Date.now() - q.oldest_message_age)}` : null],
       ["Head message timestamp", q.head_message_timestamp ? date(q.head_message_timestamp * 1000) : null],
       ["Offsets", stream && q.messages ? `${num(q.first_offset)} to ${num(q.committed_offset)}` : null], ["Segments", q.segments],
+      ...(q.offloaded_bytes ? tiers(q) : []),
       ["Compaction", q.compaction && compactionState(q.compaction)],
       ["Open Kafka transaction", q.last_stable_offset == null ? null : `Consumers wait at offset ${num(q.last_stable_offset)}`],
       ["Delivery limit", q.delivery_limit],

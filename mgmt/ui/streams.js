@@ -11,9 +11,11 @@ import { topicSearch } from "./topicsearch.js";
 
 const SUPER = "/stream/super-streams";
 
+const size = (s) => bytes(s.message_bytes) + (s.offloaded_bytes ? ` (${bytes(s.local_bytes)} on disk)` : "");
+
 const FIGURES = [
   { title: "Stored", phone: true, sort: "messages", num: true, cell: (s) => num(s.messages) },
-  { title: "Size", sort: "message_bytes", num: true, cell: (s) => bytes(s.message_bytes) },
+  { title: "Size", sort: "message_bytes", num: true, cell: size },
   { title: "Consumers", sort: "consumers", num: true, cell: (s) => num(s.consumers) },
   { title: "Max lag", phone: true, sort: "max_offset_lag", num: true, cell: (s) => num(s.max_offset_lag) },
 ];
@@ -26,11 +28,19 @@ function create(ctx, isSuper) {
     isSuper && { name: "keys", label: "Binding keys", hint: "Instead of a count, such as eu,us" },
     { name: "arguments", label: "Arguments", type: "json", wide: true, hint: 'A JSON object, such as {"x-max-age": "7D"}' },
   ].filter(Boolean), "Create", async (v) => {
-    const where = path(v.vhost, v.name), bare = Object.fromEntries(Object.entries(v.arguments).map(([k, value]) => [k.replace(/^x-/, ""), value]));
+    const args = { ...without({ "x-local-retention-bytes": v.localBytes, "x-local-retention-ms": v.localMs }), ...v.arguments };
+    const where = path(v.vhost, v.name), bare = Object.fromEntries(Object.entries(args).map(([k, value]) => [k.replace(/^x-/, ""), value]));
     if (isSuper) await put(SUPER + where, without({ partitions: v.partitions ?? (v.keys ? "" : 3), "binding-keys": v.keys, arguments: bare }));
-    else await put(`/queues${where}`, { durable: true, arguments: { ...v.arguments, "x-queue-type": "stream" } });
+    else await put(`/queues${where}`, { durable: true, arguments: { ...args, "x-queue-type": "stream" } });
     ctx.refresh();
     return `${isSuper ? "Super stream" : "Stream"} ${v.name} created.`;
+  }, {
+    more: {
+      title: "Tiered storage", fields: [
+        { name: "localBytes", label: "Local retention (bytes)", type: "number", min: 0 },
+        { name: "localMs", label: "Local retention (ms)", type: "number", min: 0 },
+      ],
+    },
   });
 }
 
@@ -46,7 +56,7 @@ function list(ctx, isSuper) {
   return listPage(ctx, {
     title: isSuper ? "Super streams" : "Streams", what: `${what}s`, vhosts: true, sort: "max_offset_lag", desc: true,
     where: () => (isSuper ? SUPER : "/queues") + (ctx.vhost && path(ctx.vhost)), query: { type: "stream" },
-    fields: `name,vhost,partition_count,${FIGURES.map((c) => c.sort)}`, empty: `There are no ${what}s here yet.`,
+    fields: `name,vhost,partition_count,local_bytes,offloaded_bytes,${FIGURES.map((c) => c.sort)}`, empty: `There are no ${what}s here yet.`,
     actions: button(`New ${what}`, () => create(ctx, isSuper), "primary"),
     columns: [
       { title: "Name", sort: "name", class: "name", cell: (s) => (isSuper ? anchor(s.name, "streams", "super", s.vhost, s.name) : queueLink(s)) },
@@ -63,7 +73,8 @@ function superStream(ctx, vhost, name) {
   const refresh = async (signal) => {
     const s = await get(where, {}, signal);
     names = [...new Set(s.partitions.map((p) => p.name))]; // a stream can have several keys
-    fill(partitions, h("p", { class: "note" }, "The exchange ", exchangeLink(vhost, name), ` routes to ${plural(s.partition_count, "stream")} with ${plural(s.messages, "message")}.`),
+    fill(partitions, h("p", { class: "note" }, "The exchange ", exchangeLink(vhost, name), ` routes to ${plural(s.partition_count, "stream")} with ${plural(s.messages, "message")}.`,
+      s.offloaded_bytes > 0 && ` ${bytes(s.local_bytes)} is on disk, and ${bytes(s.offloaded_bytes)} is offloaded.`),
       card("Partitions", table("Partitions", [
         { title: "Stream", cell: (p) => queueLink({ vhost, name: p.name }) },
         { title: "Key", cell: (p) => p.binding_key },

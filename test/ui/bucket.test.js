@@ -3,12 +3,32 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { checkPage } from "./check.js";
-import { open } from "./harness.js";
+import { api, button, open } from "./harness.js";
 
 test("a writer shows its restore points", async (t) => {
   const page = await open(t);
   await page.locator(".backup", { hasText: /writer file:.*Restore points[1-9].*Newest\d+ \w+ 20/ }).waitFor();
   await checkPage(page, "bucket");
+});
+
+test("a super stream with a local retention shows its offloaded part", async (t) => {
+  const page = await open(t, { hash: "#/streams/super" });
+  await button(page, "New super stream").click();
+  const form = page.getByRole("dialog");
+  await form.getByLabel("Name").fill("events");
+  await form.getByLabel("Arguments").fill('{"x-stream-max-segment-size-bytes": 1}');
+  await form.getByText("Tiered storage").click();
+  await form.getByLabel("Local retention (bytes)").fill("0");
+  await button(page, "Create").click();
+  await page.getByRole("link", { name: "events" }).click();
+  for (const letter of "abc") {
+    await api("POST", "/exchanges/%2F/events/publish", { routing_key: "0", payload: letter.repeat(100_000), payload_encoding: "string", properties: {} });
+  }
+  await page.getByText(/is on disk, and .+ is offloaded/).waitFor();
+  await checkPage(page, "super-stream-offloaded");
+  await page.getByRole("link", { name: "events-0" }).click();
+  await page.locator("dl", { hasText: /On disk.+from offset [12]Offloaded.+segments?Cold reads/ }).waitFor();
+  await checkPage(page, "stream-offloaded");
 });
 
 test("a guest links to the fix", async (t) => {

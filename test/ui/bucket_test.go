@@ -17,7 +17,7 @@ func TestBucket(t *testing.T) {
 	brokertest.Need(t, "/usr/bin/chromium")
 	brokertest.Need(t, "test", "ui", "node_modules", "axe-core")
 	start := func(dir string) *brokertest.Broker {
-		return brokertest.Start(t, brokertest.Options{Data: t.TempDir(), Flags: []string{"--bucket", "file://" + dir}})
+		return brokertest.Start(t, brokertest.Options{Data: t.TempDir(), Flags: []string{"--bucket", "file://" + dir, "--bucket-interval", "1s"}})
 	}
 	shared, file := t.TempDir(), filepath.Join(t.TempDir(), "<b>file")
 	must.Succeed(t, os.WriteFile(file, nil, 0o600))

@@ -74,6 +74,9 @@ $(POD_NAME).{{ include "firemq.podService" $root }}.$(POD_NAMESPACE).svc
 {{- with $.Values.bucket.interval }}
 - {name: FIREMQ_BUCKET_INTERVAL, value: {{ quote . }}}
 {{- end }}
+{{- with $.Values.bucket.cache }}
+- {name: FIREMQ_BUCKET_CACHE, value: {{ quote . }}}
+{{- end }}
 {{- with $.Values.bucket.keep }}
 - {name: FIREMQ_BUCKET_KEEP, value: {{ quote . }}}
 {{- end }}

@@ -43,6 +43,7 @@ func (s *Source) writeMetrics(e *exposition, g *Registry) {
 		s.writeOwn(e)
 		s.writeReplication(e)
 		s.writeBucket(e)
+		writeOffload(e, s.Bucket.Offload)
 		s.writeShovels(e, g)
 		s.writeFederation(e, g)
 		s.writeMQTT(e)
@@ -182,7 +183,6 @@ func (s *Source) writeOwn(e *exposition) {
 		e.int(removed, labels("reason", broker.Removal(reason).String()), int64(n))
 	}
 	e.one("firemq_message_read_errors_total", "counter", "Deliveries postponed because the message could not be read from disk", int64(c.ReadErrors.Load()))
-	writeCompaction(e, s.Broker.StreamCompaction())
 	e.one("firemq_acknowledgement_timeouts_total", "counter", "Deliveries that exceeded the acknowledgement timeout", int64(c.AckTimeouts.Load()))
 	e.one("firemq_firehose_messages_total", "counter", "Messages copied to amq.rabbitmq.trace", int64(c.Traced.Load()))
 	e.one("firemq_firehose_messages_dropped_total", "counter", "Firehose copies skipped because of an alarm", int64(c.TraceDropped.Load()))

@@ -155,6 +155,8 @@ func (s *Source) writeQueues(e *exposition, g *Registry) {
 	sums := s.readQueues(e, g)
 	if g.Families == nil {
 		s.writeOwnMemory(e, sums.memory)
+		writeCompaction(e, s.Broker.StreamCompaction())
+		writeTiers(e, g)
 	}
 	rows := e.queues
 	for i := range queueFamilies {

@@ -17,6 +17,10 @@ tests:
       - {series: 'firemq_bucket_state{instance="copy", state="guest", url_hash="2"}', values: '0x20 1x100'}
       - {series: 'firemq_bucket_age_seconds{instance="copy"}', values: '0x20 60+60x100'}
       - {series: 'firemq_bucket_interval_seconds{instance="copy"}', values: '10x120'}
+      - {series: 'firemq_offload_bucket_wrong{instance="a"}', values: '0x20 1x100'}
+      - {series: 'firemq_offload_lost_objects{instance="a"}', values: '0x20 1x100'}
+      - {series: 'firemq_offload_paused{instance="a"}', values: '0x20 1x100'}
+      - {series: 'firemq_offload_reads_failing{instance="a"}', values: '0x20 1x100'}
       # This node loses the leadership to a node without a bucket.
       - {series: 'firemq_bucket_state{instance="b", state="writer", url_hash="3"}', values: '1x20 0x100'}
       - {series: 'firemq_bucket_state{instance="b", state="standby", url_hash="3"}', values: '0x20 1x100'}
@@ -31,5 +35,9 @@ tests:
           - {labels: '{alertname="FireMQBucketCleanupFailing", instance="a"}', value: 1}
           - {labels: '{alertname="FireMQBucketObjectsMissing", instance="a"}', value: 1}
           - {labels: '{alertname="FireMQBucketLocalDamage", instance="a"}', value: 1}
+          - {labels: '{alertname="FireMQOffloadBucketWrong", instance="a"}', value: 1}
+          - {labels: '{alertname="FireMQOffloadObjectsLost", instance="a"}', value: 1}
+          - {labels: '{alertname="FireMQOffloadPaused", instance="a"}', value: 1}
+          - {labels: '{alertname="FireMQOffloadReadsFailing", instance="a"}', value: 1}
           - {labels: '{alertname="FireMQBucketGuest", instance="copy"}', value: 1}
           - {labels: '{alertname="FireMQBucketNotOnLeader", instance="b"}', value: 1}
