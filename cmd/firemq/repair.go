@@ -30,7 +30,7 @@ the user that runs the broker.
 
 Messages whose queue is not defined anywhere are restored to queues named queue-ID in the vhost
 lost+found. Use --assign to choose other names; "firemq doctor --data" lists the ids. Messages are
-deleted only with --discard-unknown. An unusable definitions.json is kept as
+deleted only with a --discard flag. An unusable definitions.json is kept as
 definitions.json.replaced.
 
 With --bucket, repair also rebuilds a damaged, missing or outdated index of offloaded stream segments

@@ -243,14 +243,17 @@ func writeFixtures(t *testing.T, format string) {
 		for _, unused := range []string{"raft/reserve", "raft/state.spare", "raft/wal/0.tmp", "raft/wal/1.tmp", "run/admin.sock"} {
 			os.Remove(filepath.Join(s.data, unused))
 		}
-		name := filepath.Join("testdata", fmt.Sprintf("format%s-%s.zip", format, end))
-		f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
-		must.Succeed(t, err)
-		archive := zip.NewWriter(f)
-		must.Succeed(t, archive.AddFS(os.DirFS(s.data)))
-		must.Succeed(t, archive.Close())
-		must.Succeed(t, f.Close())
+		saveFixture(t, fmt.Sprintf("format%s-%s", format, end), s.data)
 	}
+}
+
+func saveFixture(t *testing.T, name, dir string) {
+	f, err := os.OpenFile(filepath.Join("testdata", name+".zip"), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
+	must.Succeed(t, err)
+	archive := zip.NewWriter(f)
+	must.Succeed(t, archive.AddFS(os.DirFS(dir)))
+	must.Succeed(t, archive.Close())
+	must.Succeed(t, f.Close())
 }
 
 // fixture extracts a data directory.
