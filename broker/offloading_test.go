@@ -34,11 +34,11 @@ func TestLocalRetentionIsRefusedOrReported(t *testing.T) {
 	n.ok(declare("s", streamType, word(local.Name, "5"))) // as an earlier release stores it for a stream client
 	n.b.opt.Offloading.MayOffload = nil
 	n.ok(put("p"))
-	eq(t, "ignored settings", len(n.stream("s").Ignored()), 0)
+	eq(t, "ignored settings", n.stream("s").Ignored(), nil)
 
 	n.commit()
 	n.powerCut() // the next broker has no bucket
-	eq(t, "RabbitMQ's semantics after a replay", n.b.Policy("/", "p", false).RabbitMQSemantics(), false)
+	says(n.b.Policy("/", "p", false).RabbitMQSemantics(), "false")
 	says(n.stream("s").Ignored(), fmt.Sprintf("[x-local-retention-ms (%v) local-retention-bytes (%[1]v)]", policy.ErrNoBucket))
 	n.ok(declare("s", streamType, local))
 	n.ok(declare("s", streamType))

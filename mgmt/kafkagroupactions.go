@@ -135,6 +135,9 @@ func (r *request) requestedOffsets(c *broker.Conn, b body, committed []kafka.Gro
 	}
 	for i := range offsets {
 		offsets[i].Next, err = seek(offsets[i].Stream)
+		if err != nil && offsets[i].Stream.Stream().OffloadedEnd() > 0 && !r.seesAll() { // the error can name the bucket
+			return nil, r.unavailable("cannot search the offloaded records by time; retry, or see the health report")
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -8,6 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/mgmt"
@@ -23,12 +26,17 @@ func TestOffloadedStreamIsShown(t *testing.T) {
 	o := server.Options{HTTP: "127.0.0.1:0", Data: data, Bucket: server.BucketOptions{
 		URL: "file:///" + strings.TrimPrefix(filepath.ToSlash(bucket), "/"), Interval: 100 * time.Millisecond,
 	}}
+	o.Kafka.Plain.Address = "127.0.0.1:0"
 	c := startWith(t, o)
 	c.want(204, "PUT", "/stream/super-streams/%2F/s", object{"partitions": 2, "arguments": object{"stream-max-segment-size-bytes": 1}})
 	c.want(201, "PUT", "/operator-policies/%2F/p", object{"pattern": "", "definition": object{"local-retention-bytes": 0}})
 	for range 3 {
 		c.want(200, "POST", "/exchanges/%2F/s/publish", message("0", "old"))
 	}
+	kafkatest.Call[*kmsg.OffsetCommitResponse](c.dialKafka(), &kmsg.OffsetCommitRequest{
+		Version: 8, Group: "g", Generation: -1,
+		Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "s", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}}}},
+	})
 	must.Eventually(t, "two offloaded segments", func() bool { return *get[api.Queue](c, stream).OffloadedSegments == 2 })
 	c.responds("GET "+stream+"/messages", nil, 200, `"sequence":0`)
 	q, sums := get[api.Queue](c, stream), get[api.SuperStream](c, "/stream/super-streams/%2F/s")
@@ -56,7 +64,9 @@ func TestOffloadedStreamIsShown(t *testing.T) {
 	mgmt.CheckFinding(t, report, "offload-bucket-wrong", get[api.Overview](c, "/overview").Node)
 	mgmt.CheckFinding(t, report, "stream-not-offloaded", "s-0")
 	c.responds("GET //metrics", nil, 200, "firemq_offload_bucket_wrong 1")
-	hidden := c.addUser("tenant", "management").do("GET", "/health/report", nil).body
+	tenant := c.addUser("tenant", "management").grant("/", ".*", ".*", ".*")
+	tenant.responds("POST /kafka/groups/%2F/g/reset-offsets", object{"topic": "s", "to": "2000-01-01T00:00:00Z"}, 503, "cannot search")
+	hidden := tenant.do("GET", "/health/report", nil).body
 	if !strings.Contains(hidden, "offload-bucket-wrong") || strings.Contains(hidden, "file:") {
 		t.Errorf("report without the monitoring tag: %s", hidden)
 	}
