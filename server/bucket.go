@@ -19,7 +19,6 @@ import (
 
 const (
 	// lowDiskMargin is the free space above the disk alarm that uploads need to keep their pins for long.
-	// Below it, streams offload their segments early.
 	lowDiskMargin = 1 << 30
 	// cacheShare limits the cache for cold reads to this part of the memory limit.
 	cacheShare = 16
@@ -83,10 +82,11 @@ func (c *continuousBackup) cacheBytes() int64 {
 // diskShortage considers the fullest node of a cluster, because that one blocks publishers.
 func (c *continuousBackup) diskShortage() int64 {
 	r := c.s.Resources()
-	if r.InodeAlarm {
-		return lowDiskMargin
+	shortage := r.DiskFreeLimit + offload.DiskMargin - c.s.diskSpace()
+	if r.DiskAlarm { // also for a lack of inodes
+		return max(shortage, offload.DiskMargin)
 	}
-	return max(r.DiskFreeLimit+lowDiskMargin-c.s.diskSpace(), 0)
+	return max(shortage, 0)
 }
 
 func (c *continuousBackup) diskLow() bool {

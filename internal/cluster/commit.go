@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+
 	"github.com/firemq/firemq/internal/cluster/replica"
 	"github.com/firemq/firemq/internal/dataformat"
 )

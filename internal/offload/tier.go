@@ -32,6 +32,10 @@ import (
 // DefaultCacheBytes is the memory for cold reads.
 const DefaultCacheBytes = 64 << 20
 
+// DiskMargin is the free space above the disk alarm that offloading tries to keep. A shortage of this
+// size therefore means that publishers are blocked.
+const DiskMargin = 1 << 30
+
 // Options connect a Tier to its bucket. The zero value has none.
 type Options struct {
 	Store      ranged.Getter

@@ -292,11 +292,11 @@ var testArrows = map[string][]string{
 	"test/backends":             {"internal/frames/stream", "sdk/go", "server", "test/internal/rawstream"},
 	"test/rabbitconf":           {"server"},
 
-	"broker/internal/stream":            {"internal/frames/kafka/kafkatest"},
+	"broker/internal/stream":            {"internal/bucket/ranged", "internal/frames/kafka/kafkatest"},
 	"broker/internal/streams":           {"frames/amqp", "internal/frames/kafka/kafkatest"},
 	"internal/frames/kafka":             {"internal/frames/kafka/kafkatest"},
 	"session/kafka/internal/kafkagroup": {"broker/message", "frames/amqp", "internal/frames/kafka/kafkatest", "internal/vfs"},
-	"session/kafka":                     {"frames/amqp", "internal/scramtest", "internal/bucket/ranged", "internal/offload", "internal/frames/kafka/kafkatest", "internal/vfs", "session/internal/sessiontest"},
+	"session/kafka":                     {"frames/amqp", "internal/scramtest", "internal/bucket/ranged", "internal/offload", "internal/frames/kafka/kafkatest", "internal/offload", "internal/vfs", "session/internal/sessiontest"},
 	"broker/auth":                       {"internal/scramtest"},
 	"test/kafka":                        {"internal/frames/kafka/kafkatest", "internal/scramtest", "internal/cluster/status", "mgmt/api"},
 
@@ -305,11 +305,11 @@ var testArrows = map[string][]string{
 
 	"internal/points": { // the simulation runs brokers
 		"broker", "broker/datadir", "broker/message", "frames/amqp", "frames/table", "internal/bucket/buckettest", "journal",
-		"internal/cluster/replica",
+		"broker/definitions", "internal/cluster/replica",
 	},
 
 	"internal/bucket": {"internal/bucket/buckettest"},
-	"test/bucket":     {"internal/bucket", "internal/bucket/buckettest", "internal/points", "mgmt/api"},
+	"test/bucket":     {"internal/bucket", "internal/bucket/buckettest", "internal/offload", "internal/points", "internal/vfs", "mgmt/api"},
 }
 
 // homes says which packages may import a module of others. Most have one home, so that replacing
@@ -336,7 +336,7 @@ var homes = map[string][]string{
 	"golang.org/x/term":                       {"cmd/firemq"},
 	"golang.org/x/tools":                      {"test/internal/vet"},
 	"github.com/coreos/go-systemd/v22":        {"cmd/firemq"},
-	"golang.org/x/sys":                        {"bench", "cmd/firemq", "internal/admission", "internal/vfs", "loop", "server", "test/pressure", "test/scale", "bench/paired", "internal/procs"},
+	"golang.org/x/sys":                        {"bench", "cmd/firemq", "internal/admission", "internal/vfs", "loop", "server", "test/bucket", "test/pressure", "test/scale", "bench/paired", "internal/procs"},
 	"go.opentelemetry.io/otel":                {"tracing"},
 	"go.opentelemetry.io/proto/otlp":          {"tracing"},
 	"go.etcd.io/raft/v3":                      {"internal/cluster/wal", "internal/cluster"},

@@ -44,11 +44,15 @@ func (l *Log) countOffloaded(s *segment, sign int) {
 	}
 }
 
-// canOffload requires l.mu, like the next three methods. Recovery must never have to write to the segment,
-// so the journal has recorded that a part of its successor is stored.
+// offloads requires l.mu, like the next four methods.
+func (l *Log) offloads() bool {
+	return l.config.Local != nil && l.set.o.Tier.HasBucket() && l.config.Compaction == nil && !l.compaction.running && !l.closed
+}
+
+// canOffload waits until the journal has recorded that a part of the successor is stored, because recovery
+// must never have to write to an offloaded segment.
 func (l *Log) canOffload(i int) bool {
-	enabled := l.config.Local != nil && l.set.o.Tier.HasBucket() && l.config.Compaction == nil && !l.compaction.running
-	return enabled && !l.closed && i+1 < len(l.segments) && l.segments[i].number < l.stateSegment && l.segments[i+1].base < l.recorded
+	return l.offloads() && i+1 < len(l.segments) && l.segments[i].number < l.stateSegment && l.segments[i+1].base < l.recorded
 }
 
 // offloadable yields the indexes of the local segments that can be offloaded, oldest first.
@@ -101,10 +105,27 @@ func (s *Set) Due(shortage int64) (b offload.Batch, _ error) {
 	if b.Bytes < shortage && !b.Full() {
 		s.appendOldest(&b, shortage, now)
 	}
-	if len(b.Names) == 0 {
-		return b, nil
+	if len(b.Names) > 0 {
+		return b, s.o.MayOffload()
 	}
-	return b, s.o.MayOffload()
+	if shortage >= offload.DiskMargin {
+		for _, l := range s.Logs() {
+			l.closeEarly()
+		}
+	}
+	return b, nil
+}
+
+// closeEarly is the last resort in a disk alarm, which the open segments of many partitions could
+// otherwise keep up for ever. A later round offloads the segment.
+func (l *Log) closeEarly() {
+	const minBytes = 1 << 20
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if n := len(l.segments); n > 0 && l.offloads() && l.segments[n-1].size-l.stateSize >= minBytes {
+		l.closeChunk()
+		l.startSegment(0)
+	}
 }
 
 func (l *Log) appendDue(b *offload.Batch, now int64) {

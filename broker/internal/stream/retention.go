@@ -75,6 +75,15 @@ func (l *Log) scheduleSweep() {
 
 // expire moves segments to l.expired. It reports whether the stream's deletion is committed.
 func (l *Log) expire(now int64, committed uint64) (gone bool) {
+	files, gone := l.dropExpired(now, committed)
+	for i := range files { // without the locks, because an offloaded stream can have very many
+		l.expired = append(l.expired, l.path(&files[i]))
+	}
+	return gone
+}
+
+// dropExpired returns the dropped segments that have a file or are offloaded.
+func (l *Log) dropExpired(now int64, committed uint64) (files []segment, gone bool) {
 	l.writing.Lock()
 	defer l.writing.Unlock()
 	l.mu.Lock()
@@ -94,10 +103,11 @@ func (l *Log) expire(now int64, committed uint64) (gone bool) {
 	if !l.set.durable() && (l.appended.at > l.committed.at || l.appended.start > l.committed.start) {
 		l.commitInMemory()
 	}
+	files = l.segments[:0]
 	for aged := l.beyondMaxAge(now); len(l.segments) > 0 && (gone || l.segments[0].number < held && l.isExpired(0, aged > 0)); aged-- {
 		oldest := &l.segments[0]
 		if oldest.number <= l.created {
-			l.expired = append(l.expired, l.path(oldest))
+			files = files[:len(files)+1]
 		}
 		l.compaction.removed -= oldest.removed
 		l.lastExpired, l.segments = oldest.number, l.segments[1:]
@@ -105,9 +115,6 @@ func (l *Log) expire(now int64, committed uint64) (gone bool) {
 		if !gone {
 			l.dropBefore(l.segments[0].base)
 			l.skipped -= l.segments[0].skipped
-			l.wakeReaders() // Kafka clients are told the new first offset
-			l.markDirty()
-			l.config.reportChange()
 		}
 	}
 	if l.lastExpired > before {
@@ -116,9 +123,12 @@ func (l *Log) expire(now int64, committed uint64) (gone bool) {
 	}
 	if l.lastExpired > before && !gone {
 		l.forgetAborted(l.segments[0].first)
+		l.wakeReaders() // Kafka clients are told the new first offset
+		l.markDirty()
+		l.config.reportChange()
 	}
 	l.measure()
-	return gone
+	return files, gone
 }
 
 // WouldExpire returns the number of messages that the next sweeps would remove with another Config. It

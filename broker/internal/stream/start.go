@@ -212,7 +212,7 @@ func (r *Reader) followStart() error {
 	}
 	r.From = start
 	r.relocate()
-	if r.file.offloaded && r.log.endOf(&r.file.segment) <= start {
+	if end, _ := r.log.endOf(&r.file.segment); r.file.offloaded && end <= start {
 		r.pos = r.file.size // without waiting for the bucket
 	}
 	return nil

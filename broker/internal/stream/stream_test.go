@@ -61,7 +61,7 @@ func newRig(t testing.TB, fs vfs.FS, c Config) *rig {
 	r := new(rig)
 	s := NewSet(Options{
 		FS: fs, Dir: "streams", Log: slog.New(slog.DiscardHandler), Journal: r, OnFlush: func() {},
-		Now: func() int64 { return 0 }, MemoryLimit: func() int64 { return 1 << 20 },
+		Now: func() int64 { return 0 }, MemoryLimit: func() int64 { return 1 << 20 }, Offloading: offloadingOf(t, fs),
 	})
 	t.Cleanup(func() {
 		s.Close(false)

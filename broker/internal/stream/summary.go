@@ -103,13 +103,12 @@ func streamOf(name string) string {
 
 // segmentsByStream lets each stream allocate its segments once, which halves the memory of a large start.
 func segmentsByStream(listing *offload.Listing, local map[string]int64) map[string]int {
-	const spare = 16
 	counts := map[string]int{}
 	for e := range listing.Entries() {
 		counts[streamOf(e.Name)]++
 	}
 	for id := range counts {
-		counts[id] += spare
+		counts[id] += 1 + counts[id]/32 // for new segments
 	}
 	for name := range local {
 		counts[streamOf(name)]++

@@ -20,6 +20,7 @@ func transactionalBatch(producer int64, sequence int32) *kafka.Checked {
 func outcomes(t *testing.T, l *rig) (list []string) {
 	r := l.NewCommittedReader(Start{Origin: FromFirst}, func() {})
 	defer r.Close()
+	r.WaitForBucket(nil)
 	for {
 		c, err := r.Next()
 		must(t, err)
