@@ -1,6 +1,9 @@
 package kafka
 
 import (
+	"sync"
+	"time"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker"
@@ -72,17 +75,41 @@ func (s *Session) listOffset(topic string, p *kmsg.ListOffsetsRequestTopicPartit
 	}
 }
 
-// searchTimes reads from disk.
+// maxColdSearchTime is when a request begins no further search in the bucket, so that its response
+// precedes the client's timeout. The client repeats the request for the remaining partitions.
+const maxColdSearchTime = 10 * time.Second
+
+// searchTimes reads from disk. Searches in offloaded streams run in parallel, because they mostly wait.
 func (s *Session) searchTimes(searches map[*broker.Queue]timeSearch) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	slots := make(chan struct{}, maxColdPartitions)
+	began := time.Now()
 	for q, search := range searches {
-		var err error
-		found := search.result
-		found.Offset, found.Timestamp, err = q.Stream().FindRecord(search.timestamp, search.timestamp == highestTimestamp, s.quit)
-		if err != nil {
-			found.ErrorCode = wire.StorageError
+		if q.Stream().Log.Stats().OffloadedSegments == 0 {
+			search.run(q, s.quit)
+			continue
 		}
-		if found.Offset >= search.end {
-			found.Offset, found.Timestamp = -1, -1
-		}
+		slots <- struct{}{}
+		running.Go(func() {
+			defer func() { <-slots }()
+			if time.Since(began) >= maxColdSearchTime {
+				search.result.ErrorCode = wire.StorageError
+				return
+			}
+			search.run(q, s.quit)
+		})
+	}
+}
+
+func (t timeSearch) run(q *broker.Queue, quit <-chan struct{}) {
+	var err error
+	found := t.result
+	found.Offset, found.Timestamp, err = q.Stream().FindRecord(t.timestamp, t.timestamp == highestTimestamp, quit)
+	if err != nil {
+		found.ErrorCode = wire.StorageError
+	}
+	if found.Offset >= t.end {
+		found.Offset, found.Timestamp = -1, -1
 	}
 }
