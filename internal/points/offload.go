@@ -32,14 +32,14 @@ type Offloading struct {
 
 var errConflict = errors.New(`another broker writes to the same prefix; stop it, and run "firemq ctl bucket take-over"`)
 
-// offloadIsUrgent is false after a failure, which the next regular attempt repeats.
+// offloadIsUrgent reports whether a round should not wait for the interval.
 func (w *Writer) offloadIsUrgent() bool {
-	if w.o.Tier == nil || w.retryPause > 0 || w.o.Tier.Status().Paused != nil {
+	if w.retryPause > 0 || time.Since(w.roundFailed) < maxRetryPause {
 		return false
 	}
 	shortage := w.o.Shortage()
-	due, _ := w.o.Segments.Due(shortage) // the attempt reports the error
-	return len(due.Names) > 0 && (shortage > 0 || due.Bytes >= urgentBytes || due.Full())
+	due, err := w.o.Segments.Due(shortage) // the next regular attempt reports an error
+	return err == nil && len(due.Names) > 0 && (shortage > 0 || due.Bytes >= urgentBytes || due.Full())
 }
 
 // attemptWithOffload returns the result of the point. The Tier gets that of the round.
@@ -61,6 +61,10 @@ func (w *Writer) attemptWithOffload(ctx context.Context, t task) error {
 		paused = err
 	default:
 		paused = w.session.offload(ctx, due.Names)
+	}
+	w.roundFailed = time.Time{}
+	if paused != nil && len(due.Names) > 0 {
+		w.roundFailed = time.Now()
 	}
 	if ctx.Err() == nil {
 		tier.SetPaused(paused)

@@ -18,7 +18,9 @@ import (
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/bucket"
+	"github.com/firemq/firemq/internal/bucket/buckettest"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/offload"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
 )
@@ -56,12 +58,15 @@ func prepare[FS vfs.FS](t *testing.T, disk FS) FS {
 	j.Unlock()
 	must.Succeed(t, j.Close())
 
-	s := openSimBroker(t, disk)
+	s := openWithBucket(t, disk, new(buckettest.Memory))
 	defer s.close()
 	for name, arguments := range map[string]map[string]any{
 		"work":    {},
 		"backlog": {"x-queue-type": "quorum"},
-		"log":     {"x-queue-type": "stream", "x-stream-max-segment-size-bytes": 30_000, "x-max-length-bytes": 60_000},
+		"log": {
+			"x-queue-type": "stream", "x-stream-max-segment-size-bytes": 30_000,
+			"x-max-length-bytes": 60_000, "x-local-retention-bytes": 0,
+		},
 		"table": {
 			"x-queue-type": "stream", "x-stream-max-segment-size-bytes": 30_000,
 			"x-cleanup-policy": "compact", "x-min-cleanable-dirty-ratio": "0",
@@ -77,9 +82,12 @@ func prepare[FS vfs.FS](t *testing.T, disk FS) FS {
 	return disk
 }
 
-func openSimBroker(t *testing.T, fsys vfs.FS) *simBroker {
+func openSimBroker(t *testing.T, fsys vfs.FS) *simBroker { return openWithBucket(t, fsys, nil) }
+
+func openWithBucket(t *testing.T, fsys vfs.FS, store bucket.Store) *simBroker {
 	t.Helper()
 	s := &simBroker{t: t, dir: &datadir.Dir{FS: fsys, Path: testDir}, confirms: make(chan struct{}, 1)}
+	s.dir.Bucket = offload.Options{Store: store}
 	b, recovery, err := s.dir.Open(broker.Options{Codecs: map[message.Encoding]message.Codec{message.AMQP: amqp.PropertyCodec{}}})
 	must.Succeed(t, err)
 	want(t, "damage", fmt.Sprint(recovery.Damaged), "[]")
@@ -124,6 +132,7 @@ func (s *simBroker) options(store bucket.Store) *Options {
 	return &Options{
 		Store: store, Source: s.dir.BackupSource(s.b, &s.saving), FS: s.dir.FS, OwnerFile: testOwnerFile, Keep: testKeep,
 		DiskLow: func() bool { return false }, Now: time.Now, Log: slog.New(slog.DiscardHandler),
+		Offloading: Offloading{Tier: s.dir.Tier, Segments: broker.StoredFiles(s.b).Streams(), Shortage: func() int64 { return 0 }},
 	}
 }
 

@@ -10,18 +10,27 @@ import (
 	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/cluster/replica"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/offload"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
 // diskMaker returns a prepared directory, which calls saving between the steps that replace the owner
-// file. image keeps what a crash at the time of its call would leave.
-type diskMaker func(t *testing.T, saving func()) (disk vfs.FS, image func(seed uint64) func() vfs.FS)
+// file or offload a segment. image keeps what a crash at the time of its call would leave.
+type diskMaker func(t *testing.T, saving func(step string)) (disk vfs.FS, image func(seed uint64) func() vfs.FS)
 
-func newStandaloneDisk(t *testing.T, saving func()) (vfs.FS, func(uint64) func() vfs.FS) {
+const offloadStep = "a step of offloading"
+
+func concernsOffloading(name string, removes bool) bool {
+	return strings.Contains(name, "offloaded") || strings.Contains(name, backup.FormatFile) || removes && strings.Contains(name, offload.Dir)
+}
+
+func newStandaloneDisk(t *testing.T, saving func(step string)) (vfs.FS, func(uint64) func() vfs.FS) {
 	disk := prepare(t, vfs.NewMem())
 	check := func(op vfs.Op) error {
 		if op.Kind == vfs.OpRename && strings.Contains(op.Name, backup.OwnerFile) || op.Kind == vfs.OpSyncDir && op.Name == testDir {
-			saving()
+			saving(backup.OwnerFile)
+		} else if op.Changes() && concernsOffloading(op.Name, op.Kind == vfs.OpRemove || op.Kind == vfs.OpSyncDir) {
+			saving(offloadStep)
 		}
 		return nil
 	}
@@ -31,10 +40,11 @@ func newStandaloneDisk(t *testing.T, saving func()) (vfs.FS, func(uint64) func()
 	}
 }
 
-func newClusterDisk(t *testing.T, saving func()) (vfs.FS, func(uint64) func() vfs.FS) {
+func newClusterDisk(t *testing.T, saving func(step string)) (vfs.FS, func(uint64) func() vfs.FS) {
 	log := newSimLog(t, nil)
+	prepare(t, log.fs)
 	log.saving = saving
-	return prepare(t, log.fs), func(uint64) func() vfs.FS {
+	return log.fs, func(uint64) func() vfs.FS {
 		log.mu.Lock()
 		defer log.mu.Unlock()
 		committed := slices.Clone(log.entries)
@@ -47,14 +57,14 @@ type simLog struct {
 	disk   *vfs.Mem
 	store  *replica.Store
 	fs     *replica.FS
-	saving func()
+	saving func(step string)
 
 	mu      sync.Mutex
 	entries [][]byte
 }
 
 func newSimLog(t *testing.T, entries [][]byte) *simLog {
-	l := &simLog{disk: vfs.NewMem(), saving: func() {}}
+	l := &simLog{disk: vfs.NewMem(), saving: func(string) {}}
 	must.Succeed(t, l.disk.MakeDir("/files"))
 	l.store = replica.NewStore(l.disk, "/files", nil)
 	l.fs = replica.NewFS(l.store, testDir, func(entry []byte) replica.Wait {
@@ -71,7 +81,15 @@ func newSimLog(t *testing.T, entries [][]byte) *simLog {
 func (l *simLog) commit(entry []byte) (uint64, error) {
 	op, _ := replica.DecodeOp(entry)
 	if op.Kind == replica.Rename && string(op.Data) == backup.OwnerFile {
-		l.saving()
+		l.saving(backup.OwnerFile)
+	}
+	for _, f := range l.store.Files() {
+		if op.Kind == replica.Append && f.ID == op.ID {
+			op.Name = f.Name
+		}
+	}
+	if concernsOffloading(op.Name, op.Kind == replica.Remove) {
+		l.saving(offloadStep)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -7,8 +7,10 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
+	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/bucket/buckettest"
 	"github.com/firemq/firemq/internal/must"
@@ -29,6 +31,8 @@ type simulation struct {
 	rng      *rand.Rand
 	required map[ID]int  // the last transaction that was confirmed before a point began
 	restored map[ID]bool // keys are never reused, so Verify is enough for a second check
+
+	offloading atomic.Bool // a round is running
 }
 
 func TestPowerFailureAtEveryRequest(t *testing.T) { simulate(t, newStandaloneDisk) }
@@ -36,9 +40,9 @@ func TestFailoverAtEveryRequest(t *testing.T)     { simulate(t, newClusterDisk) 
 
 func simulate(t *testing.T, newDisk diskMaker) {
 	seeded.Each(t, 1, 1, func(t *testing.T, seed uint64) {
-		sim := &simulation{t, rand.New(rand.NewPCG(seed, 0)), map[ID]int{}, map[ID]bool{}}
+		sim := &simulation{t: t, rng: rand.New(rand.NewPCG(seed, 0)), required: map[ID]int{}, restored: map[ID]bool{}}
 		crashes := sim.record(newDisk)
-		for _, kind := range []string{"put data/", "put points/", "delete data/", "delete points/", "get points/", backup.OwnerFile} {
+		for _, kind := range []string{"put data/", "put points/", "delete data/", "delete points/", "get points/", backup.OwnerFile, offloadStep} {
 			want(t, "a crash at "+kind, slices.ContainsFunc(crashes, func(c crash) bool { return strings.HasPrefix(c.at, kind) }), true)
 		}
 		for _, c := range crashes {
@@ -48,7 +52,7 @@ func simulate(t *testing.T, newDisk diskMaker) {
 	})
 }
 
-// record runs a broker, and keeps a crash for each request and for the steps of saving the owner file.
+// record runs a broker, and keeps a crash for each request and for the steps of a diskMaker.
 func (sim *simulation) record(newDisk diskMaker) (crashes []crash) {
 	var image func(seed uint64) func() vfs.FS
 	store := &link{t: sim.t, store: new(buckettest.Memory)}
@@ -72,12 +76,17 @@ func (sim *simulation) record(newDisk diskMaker) (crashes []crash) {
 		note(at)
 		return c.apply(store.store)
 	})
-	disk, image := newDisk(sim.t, func() { note(crash{at: backup.OwnerFile}) })
-	b := openSimBroker(sim.t, disk)
+	disk, image := newDisk(sim.t, func(step string) {
+		if step != offloadStep || sim.offloading.Load() {
+			note(crash{at: step})
+		}
+	})
+	b := openWithBucket(sim.t, disk, store.store)
 	defer b.close()
 	for range 2 {
 		s := sim.open(b, store)
 		sim.writePoint(b, s)
+		sim.offload(b, s)
 		for range 2 {
 			sim.writePoint(b, s)
 			sim.passAnHour(s)
@@ -109,6 +118,25 @@ func (sim *simulation) writePoint(b *simBroker, s *session) {
 	sim.required[s.last] = confirmed
 }
 
+// offload closes a segment, and runs a round beside transactions.
+func (sim *simulation) offload(b *simBroker, s *session) {
+	t, streams := sim.t, broker.StoredFiles(b.b).Streams()
+	b.transact(30_000)
+	b.transact(0)
+	streams.FlushAll()
+	b.transact(0)
+	streams.Sweep()
+	due := must.Get(streams.Due(0))(t)
+	must.Succeed(t, s.writePoint(t.Context(), true, due.Names...))
+	var traffic sync.WaitGroup
+	traffic.Go(func() { b.transact(100) })
+	defer traffic.Wait()
+	sim.offloading.Store(true)
+	defer sim.offloading.Store(false)
+	must.Succeed(t, s.offload(t.Context(), due.Names))
+	want(t, "segments are offloaded", s.Tier.Status().Segments > 0, true)
+}
+
 func (sim *simulation) passAnHour(s *session) {
 	s.origin += cleanupInterval.Milliseconds() + 1000
 	must.Succeed(sim.t, s.cleanup(sim.t.Context()))
@@ -128,9 +156,13 @@ func (sim *simulation) recover(c crash) {
 		}
 	}
 	arrive(0)
-	b := openSimBroker(t, c.disk())
+	b := openWithBucket(t, c.disk(), c.store)
 	defer b.close()
+	b.wantAtomic()
 	s := sim.open(b, &link{t: t, store: c.store})
+	if c.at == offloadStep {
+		sim.offload(b, s)
+	}
 	sim.writePoint(b, s)
 	arrive(1)
 	sim.restoreAll(c.store)
@@ -140,7 +172,7 @@ func (sim *simulation) recover(c crash) {
 		must.Succeed(t, s.writePoint(t.Context(), true))
 	}
 	want(t, "other writer", s.rival, "")
-	wantIntact(t, c.store)
+	want(t, "damaged offloaded segments", len(wantIntact(t, c.store).Offloaded), 0)
 	// The objects of the earlier writers were packs, merges of removed files, or orphans.
 	h := must.Get(List(t.Context(), c.store))(t)
 	needed := map[string]bool{}
@@ -148,7 +180,11 @@ func (sim *simulation) recover(c crash) {
 		needed[p.Object] = true
 		return nil
 	}))(t)
+	for p := range must.Get(h.offloadedParts(t.Context(), nil))(t).needed {
+		needed[p.Object] = true
+	}
 	sim.passAnHour(s)
+	b.wantAtomic()
 	for key := range c.store.Objects() {
 		want(t, key+" is needed or recent", needed[key] || strings.Contains(key, s.writer), true)
 	}
@@ -163,7 +199,7 @@ func (sim *simulation) restoreAll(store *buckettest.Memory) {
 			continue
 		}
 		sim.restored[id] = true
-		b := openSimBroker(t, download(t, h, must.Get(h.load(t.Context(), id))(t)))
+		b := openWithBucket(t, download(t, h, must.Get(h.load(t.Context(), id))(t)), store)
 		b.wantAtomic()
 		b.close()
 		if b.last < sim.required[id] {

@@ -49,6 +49,7 @@ type Writer struct {
 	stopCleanups func()        // nil without a session that writes
 	retryPause   time.Duration // 0 unless the last attempt failed
 	gone         string        // the file that the last attempt lost
+	roundFailed  time.Time     // zero unless the last round of offloading failed
 
 	mu         sync.Mutex // never held during I/O
 	session    *session   // nil until the bucket has been listed; only run changes it
