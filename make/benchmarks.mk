@@ -5,7 +5,7 @@ RUNS         = 12
 LIMIT        = 1.5
 
 .PHONY: bench bench-mixed bench-compare bench-growth bench-storm bench-federation scale bench-gate bench-allocs profile
-.PHONY: bench-backlog bench-bucket pressure cluster-scale
+.PHONY: bench-backlog bench-bucket bench-tiered pressure cluster-scale
 
 bench-mixed bench-compare bench-backlog: export FIREMQ_RABBITMQ_DIR := $(CURDIR)/.cache/rabbitmq-4.3
 
@@ -38,7 +38,11 @@ bench-storm: rabbitmq test-binary
 BACKLOG_MIB = 256
 ## Benchmark: Continuous backup and restore on a simulated store, beside a backlog of BACKLOG_MIB
 bench-bucket: test-binary
-	FIREMQ_BIN=$(TEST_BIN) go test -C test ./bucket -run='^$$' -bench=. -benchtime=1x -timeout=30m -backlog=$(BACKLOG_MIB)
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./bucket -run='^$$' -bench='Busy|Idle' -benchtime=1x -timeout=30m -backlog=$(BACKLOG_MIB)
+
+## Benchmark: Replays of an offloaded stream on a simulated store, and a start with 250,000 offloaded segments
+bench-tiered: test-binary
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./bucket -run='^$$' -bench=Tiered -benchtime=1x -timeout=30m
 
 FEDERATION_ROUNDS = 5
 ## Benchmark: The rate of links relative to RabbitMQ's, and the memory of 1,000 links

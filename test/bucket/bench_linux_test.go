@@ -131,9 +131,8 @@ type figures struct {
 	rate, p99, cpu, rss float64
 }
 
-// measure runs the load and removes the broker. CPU time and memory include the wait in finish.
-func measure(b *testing.B, broker *brokertest.Broker, queue string, finish func()) (f figures) {
-	ch := channel(b, broker)
+// drain consumes the queue "consumed" until the channel closes.
+func drain(b testing.TB, ch *amqp.Channel) {
 	must.Succeed(b, ch.Qos(1000, 0, false))
 	deliveries := must.Get(ch.Consume("consumed", "", false, false, false, false, nil))(b)
 	go func() {
@@ -143,24 +142,34 @@ func measure(b *testing.B, broker *brokertest.Broker, queue string, finish func(
 			}
 		}
 	}()
-	proc := fmt.Sprintf("/proc/%d/", broker.Pid())
-	field := func(file, after string, index int) float64 {
-		_, rest, _ := strings.Cut(string(must.Get(os.ReadFile(proc+file))(b)), after)
-		return must.Get(strconv.ParseFloat(strings.Fields(rest)[index], 64))(b)
-	}
-	ticks := func() float64 { return field("stat", ")", 11) + field("stat", ")", 12) } // of 10 ms
-	must.Succeed(b, os.WriteFile(proc+"clear_refs", []byte("5"), 0))                   // resets the peak RSS
+}
 
-	gap := time.Second * time.Duration(*size) / time.Duration(*rate*mib)
-	begin, ticksBefore := time.Now(), ticks()
+func procField(b testing.TB, broker *brokertest.Broker, file, after string, index int) float64 {
+	content := must.Get(os.ReadFile(fmt.Sprintf("/proc/%d/%s", broker.Pid(), file)))(b)
+	_, rest, _ := strings.Cut(string(content), after)
+	return must.Get(strconv.ParseFloat(strings.Fields(rest)[index], 64))(b)
+}
+
+// cpuTicks returns the CPU time in units of 10 ms.
+func cpuTicks(b testing.TB, broker *brokertest.Broker) float64 {
+	return procField(b, broker, "stat", ")", 11) + procField(b, broker, "stat", ")", 12)
+}
+
+// measure runs the load and removes the broker. CPU time and memory include the wait in finish.
+func measure(b *testing.B, broker *brokertest.Broker, queue string, finish func()) (f figures) {
+	drain(b, channel(b, broker))
+	must.Succeed(b, os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", broker.Pid()), []byte("5"), 0)) // resets the peak RSS
+
+	gap := gapAt(*rate)
+	begin, ticksBefore := time.Now(), cpuTicks(b, broker)
 	latencies := send(b, broker, queue, int(*duration/gap), gap)
 	f.took = time.Since(begin)
 	finish()
 	slices.Sort(latencies)
 	f.rate = float64(len(latencies)**size) / mib / f.took.Seconds()
 	f.p99 = latencies[len(latencies)*99/100].Seconds() * 1000
-	f.cpu = (ticks() - ticksBefore) / f.took.Seconds()
-	f.rss = field("status", "VmHWM:", 0) / 1024
+	f.cpu = (cpuTicks(b, broker) - ticksBefore) / f.took.Seconds()
+	f.rss = procField(b, broker, "status", "VmHWM:", 0) / 1024
 	broker.Kill()
 	must.Succeed(b, os.RemoveAll(broker.Options.Data))
 	return f
