@@ -7,8 +7,10 @@ PREVIOUS = 613e8ed6
 UPGRADE_FROM = $(PREVIOUS) 942d8bf1 ac3322e
 # The release whose chart the Kubernetes job upgrades: the first in test/packaging/kube/helm.py.
 CHART_FROM = 942d8bf1
+# The last release that cannot read offloaded segments.
+TIERED_FROM = 613e8ed6
 
-SUITE_JOBS = oracle oracle-next clients sdks bucket race more-clients more-sdks more-race peers integrations clock root
+SUITE_JOBS = oracle oracle-next clients sdks bucket race more-clients more-sdks more-race peers integrations clock root tiered
 JOBS       = $(SUITE_JOBS) upgrade allocs platforms packaging kubernetes
 
 .PHONY: deps test-interop oracle race $(JOBS:%=test-%) $(JOBS:%=%-deps) test-deps system-deps load-deps
@@ -34,7 +36,7 @@ clients-deps: $(PYTHON) $(call npm,test/amqp10 test/mqttstomp) .cache/java-strea
 test-sdks:
 sdks-deps: $(PYTHON) .cache/python-sdk/.installed $(call npm,sdk/ts examples/typescript) $(TYPESCRIPT) chromium
 
-## Check: Continuous backup to MinIO, rclone and a store that hangs
+## Check: Continuous backup and cold reads with MinIO, rclone and a store that hangs
 test-bucket:
 bucket-deps: .cache/s3/.installed
 
@@ -68,6 +70,10 @@ test-clock:
 ## Check: Full and hung disks, and network faults (needs root)
 test-root:
 root-deps: iproute2
+
+## Check: Tiered storage with small disks, 1,000 partitions and a rolling upgrade (needs root)
+test-tiered: export FIREMQ_PREVIOUS_BIN = $(TEST_BIN)-$(TIERED_FROM)
+tiered-deps: iproute2 kafka .cache/python-kafka/.installed .cache/java-stream/.installed .cache/bin/firemq-$(TIERED_FROM)
 
 ## Check: Rolling upgrades from earlier releases, each with one cycle of "make qualify" (needs root)
 test-upgrade: upgrade-deps test-binary

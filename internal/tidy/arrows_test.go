@@ -309,7 +309,7 @@ var testArrows = map[string][]string{
 	},
 
 	"internal/bucket": {"internal/bucket/buckettest"},
-	"test/bucket":     {"internal/bucket", "internal/bucket/buckettest", "internal/offload", "internal/points", "internal/vfs", "mgmt/api"},
+	"test/bucket":     {"internal/bucket", "internal/bucket/buckettest", "internal/offload", "internal/points", "internal/vfs", "mgmt/api", "sdk/go"},
 }
 
 // homes says which packages may import a module of others. Most have one home, so that replacing
@@ -352,11 +352,11 @@ var homes = map[string][]string{
 	"pgregory.net/rapid":                      {"internal/seeded"},
 	"go.uber.org/goleak":                      {"internal/leak"},
 
-	"github.com/rabbitmq/rabbitmq-stream-go-client": {"examples/go/stream_protocol", "test/amqp10", "test/shovel", "test/stream", "bench/paired", "test/kafka", "test/qualify"},
+	"github.com/rabbitmq/rabbitmq-stream-go-client": {"examples/go/stream_protocol", "test/bucket", "test/amqp10", "test/shovel", "test/stream", "bench/paired", "test/kafka", "test/qualify"},
 	"github.com/rabbitmq/rabbitmq-amqp-go-client":   {"test/amqp10", "test/cluster", "test/kafka"},
 	"github.com/eclipse/paho.golang":                {"test/mqttstomp", "test/ui", "test/qualify", "test/conformance"},
 	"github.com/eclipse/paho.mqtt.golang":           {"test/mqttstomp", "test/security", "bench/paired", "test/backends", "test/prometheus", "test/kafka"},
-	"github.com/go-stomp/stomp/v3":                  {"test/qualify", "test/conformance"},
+	"github.com/go-stomp/stomp/v3":                  {"test/bucket", "test/qualify", "test/conformance"},
 	"github.com/Azure/go-amqp":                      {"test/ui", "examples/go/amqp10_hello", "bench/paired"},
 
 	"k8s.io/api":          {kubetypes},

@@ -37,6 +37,7 @@ func TestInteropMinIO(t *testing.T) {
 	})
 	// rclone accepts any region.
 	s.wantRefusal(t, "use --bucket-region "+s.Region, func(c *bucket.Config) { c.Region = "sa-east-1" })
+	t.Run("offloading", func(t *testing.T) { testEveryReader(t, s.prefix("offloading")) })
 	s.test(t)
 }
 

@@ -1,4 +1,4 @@
-// Package bucket_test tests continuous backup with broker processes and S3 servers on loopback.
+// Package bucket_test tests continuous backup and tiered storage with brokers and S3 servers on loopback.
 // Every process has static keys and an endpoint, so none asks a metadata service or AWS.
 package bucket_test
 

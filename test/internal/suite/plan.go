@@ -28,6 +28,7 @@ var jobs = map[string][]step{
 	"integrations": {{selects: of("integrations"), packages: 2, parallel: 2}},
 	"clock":        {{selects: of("clock"), packages: 1, parallel: 4}},
 	"root":         {{selects: of("root"), packages: 1, parallel: 2}},
+	"tiered":       {{selects: of("tiered"), packages: 1, parallel: 1}},
 	"upgrade":      {{selects: of("upgrade"), packages: 1, parallel: 1}},
 
 	// These repeat tests of other jobs.
@@ -86,6 +87,7 @@ var rules = []rule{
 	{"more-sdks", "test/compat", "Rust* Package* *Example*"},
 	{"more-sdks", "test/conformance", "Rust Interop*"},
 
+	{"tiered", "test/bucket", "Tiered*"},
 	{"bucket", "test/bucket", "*"},
 
 	{"clock", "test/clock", "*"},
