@@ -20,30 +20,35 @@ func (c *campaign) startBucket() {
 	c.bucket = must.Get(buckettest.Listen(brokertest.RouterIP + ":0"))(c)
 	c.Cleanup(c.bucket.Close)
 	for _, n := range c.hosts {
-		n.Options.Env = c.bucketEnv()
+		n.Options.Env = bucketEnv(c.bucket, bucketURL)
 	}
 }
 
 // bucketEnv uses variables, because an earlier release ignores those but refuses unknown flags.
-func (c *campaign) bucketEnv() []string {
-	return append(buckettest.Env(c.bucket.Config("")), "FIREMQ_BUCKET="+bucketURL, "FIREMQ_BUCKET_INTERVAL=500ms")
+func bucketEnv(server *buckettest.Server, url string) []string {
+	return append(buckettest.Env(server.Config("")), "FIREMQ_BUCKET="+url, "FIREMQ_BUCKET_INTERVAL=500ms")
 }
 
 // emptyBucket bounds the campaign's memory, because no point expires within an hour.
 func (c *campaign) emptyBucket() {
 	start := onAll(kill)(c, nil)
-	c.bucket.Close() // a request may still be in flight, so the nodes get a new server
-	for key := range c.bucket.Memory.Objects() {
-		must.Succeed(c, c.bucket.Memory.Delete(c.Context(), key))
-	}
+	c.discard(c.bucket) // a request may still be in flight, so the nodes get a new server
 	c.startBucket()
 	start()
 }
 
-// onBucket runs a command only once, because it does not depend on the cluster.
-func (c *campaign) onBucket(args ...string) {
+func (c *campaign) discard(server *buckettest.Server) {
+	server.Close()
+	for key := range server.Memory.Objects() {
+		must.Succeed(c, server.Memory.Delete(c.Context(), key))
+	}
+}
+
+// onBucket runs a command on the node's bucket. It does so only once, because that needs no broker.
+func (n *node) onBucket(args ...string) {
+	c := n.c
 	c.Helper()
-	result := brokertest.Run(c, "", c.bucketEnv(), args...)
+	result := brokertest.Run(c, "", n.Options.Env, args...)
 	if result.Code != 0 {
 		c.Fatalf("firemq %v: exit status %d: %s%s", args, result.Code, result.Stdout, result.Stderr)
 	}
@@ -70,7 +75,7 @@ func (c *campaign) syncBucket() {
 // verifyBucket checks every point of the cycle.
 func (c *campaign) verifyBucket() {
 	c.syncBucket()
-	c.onBucket("bucket", "verify")
+	c.members[0].onBucket("bucket", "verify")
 }
 
 // failBucket needs confirms, a failover and a start while every request to the bucket fails.
@@ -78,6 +83,7 @@ func failBucket(how buckettest.Fault) func(*campaign, *node) func() {
 	return func(c *campaign, _ *node) func() {
 		failures := c.bucket.Stats().Failures
 		c.bucket.SetFault(how)
+		c.load.history.bucket.SetFault(how)
 		c.await("a request meets the fault", func() error {
 			if c.bucket.Stats().Failures == failures {
 				return errors.New("the cluster does not use the bucket")
@@ -91,7 +97,9 @@ func failBucket(how buckettest.Fault) func(*campaign, *node) func() {
 		return func() {
 			heal()
 			c.healthy()
+			losePower(c, c.small)()
 			c.bucket.SetFault(buckettest.Healthy)
+			c.load.history.bucket.SetFault(buckettest.Healthy)
 			c.syncBucket()
 		}
 	}
@@ -114,7 +122,8 @@ func loseAllDisks(c *campaign, n *node) func() {
 	must.Succeed(c, w.err())
 	w.rewind(saved, "invoices")
 	return func() {
-		c.onBucket("restore", bucketURL, "--data", n.Options.Data, "--take-over")
+		w.history.restore()
+		n.onBucket("restore", bucketURL, "--data", n.Options.Data, "--take-over")
 		c.firemq("doctor", "--data", n.Options.Data)
 		c.firemq("cluster", "init", "--data", n.Options.Data)
 		start()

@@ -1,7 +1,8 @@
 // Package qualify is the campaign that qualifies a release; see "make qualify".
 //
 // A cluster of three nodes and a downstream broker run on separate hosts and disks. The cluster has a
-// continuous backup in a simulated bucket (bucket_test.go). The campaign repeats this cycle:
+// continuous backup in a simulated bucket (bucket_test.go), and offloads its streams. A further broker has
+// a stream that is larger than its disk (tiered_test.go). The campaign repeats this cycle:
 //
 //  1. It declares queues, streams and links, and starts clients of every protocol (workload_test.go).
 //  2. It injects every fault once, in an order that follows from the seed (faults_test.go).

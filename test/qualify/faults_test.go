@@ -79,7 +79,7 @@ func selectFaults(pattern string) (*regexp.Regexp, error) {
 		return nil, fmt.Errorf("invalid -faults: %w", err)
 	}
 	var names []string
-	for _, f := range slices.Concat(clusterFaults, downstreamFaults) {
+	for _, f := range slices.Concat(clusterFaults, downstreamFaults, historyFaults) {
 		names = append(names, f.name)
 	}
 	if slices.ContainsFunc(names, selected.MatchString) {
@@ -113,7 +113,8 @@ func (c *campaign) injectFaults(selected *regexp.Regexp) {
 		return faults
 	}
 	upstream := shuffled(clusterFaults, 1)
-	for i, downstream := range shuffled(downstreamFaults, len(upstream)) {
+	small := shuffled(historyFaults, len(upstream))
+	for i, downstream := range shuffled(downstreamFaults, len(small)) {
 		f := upstream[i%len(upstream)]
 		leader := c.healthy()
 		target := leader
@@ -126,7 +127,9 @@ func (c *campaign) injectFaults(selected *regexp.Regexp) {
 		if !f.outage {
 			c.awaitConfirms()
 		}
+		healSmall := small[i%len(small)].start(c, c.small)
 		c.hold(longestFault)
+		healSmall()
 		heal()
 		healDownstream()
 		// Otherwise the next fault hits clients and links that are still recovering.
@@ -226,6 +229,9 @@ func hangDiskAndLosePower(c *campaign, n *node) func() {
 // fillDisk leaves no space, or so little that the broker reaches one of its limits.
 func fillDisk(c *campaign, n *node) func() {
 	free := []int64{0, 10, 100, 150}[c.rng.IntN(4)]
+	if n == c.small {
+		free /= 10 // its limit is lower
+	}
 	c.note("  %d MiB are free on %s", free, n.Name)
 	return n.disk.Fill(c, free<<20)
 }

@@ -33,13 +33,17 @@ type node struct {
 	earlier string // the output of the processes before the latest
 }
 
-// createHosts prepares three members, a spare host for membership changes, and the two standalone brokers.
+// createHosts prepares three members, a spare host for membership changes, and the standalone brokers.
 func (c *campaign) createHosts(binary string) {
-	names := []string{"a", "b", "c", "d", "downstream", "restored"}
+	names := []string{"a", "b", "c", "d", "downstream", "restored", "small"}
 	var nodes []*node
 	addresses := map[string]string{}
 	for i, host := range brokertest.NewHosts(c, names...) {
-		n := &node{c: c, disk: brokertest.NewDisk(c, diskMiB)}
+		size := diskMiB
+		if names[i] == "small" {
+			size = smallDiskMiB
+		}
+		n := &node{c: c, disk: brokertest.NewDisk(c, size)}
 		n.Broker = brokertest.New(c, brokertest.Options{
 			Binary: binary, Data: filepath.Join(n.disk.Dir, "data"), Host: host, KeepPorts: true,
 			Listeners: []string{"mqtt", "stomp", "stream", "kafka"},
@@ -54,6 +58,7 @@ func (c *campaign) createHosts(binary string) {
 	c.members = slices.Clone(nodes[:3])
 	c.downstream = nodes[4]
 	c.restored = nodes[5]
+	c.small = nodes[6]
 	// A backup contains the shovel, whose copies would hide a loss downstream.
 	brokertest.Drop(c, c.restored.Options.Host, c.downstream.Options.Host, 0)
 	c.secret = filepath.Join(c.TempDir(), "secret")
@@ -68,7 +73,9 @@ func (c *campaign) startBrokers() {
 	c.healthy()
 }
 
-func (c *campaign) allNodes() []*node { return append(slices.Clone(c.hosts), c.downstream, c.restored) }
+func (c *campaign) allNodes() []*node {
+	return append(slices.Clone(c.hosts), c.downstream, c.restored, c.small)
+}
 
 func (n *node) clustered() bool { return slices.Contains(n.c.hosts, n) }
 
@@ -218,6 +225,9 @@ func (c *campaign) others(n *node) []*node {
 	return slices.DeleteFunc(slices.Clone(c.members), func(member *node) bool { return member == n })
 }
 
+// automaticVersion is the cluster version after an upgrade. Only offloading raises it further.
+const automaticVersion = 7
+
 // upgrade replaces the binary of one broker after the other, under load. While the releases are
 // mixed, each of them leads and is killed.
 func (c *campaign) upgrade() {
@@ -245,7 +255,7 @@ func (c *campaign) upgrade() {
 	}
 	c.await("the cluster version has risen", func() error {
 		view, err := c.members[0].status()
-		if err == nil && view.Version != view.Nodes[0].MaxVersion {
+		if err == nil && view.Version != automaticVersion {
 			return fmt.Errorf("the version is %d", view.Version)
 		}
 		return err

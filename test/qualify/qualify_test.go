@@ -47,6 +47,7 @@ type campaign struct {
 	members    []*node
 	downstream *node // a standalone broker that the links lead to
 	restored   *node // runs a restored backup
+	small      *node // has a stream that is larger than its disk
 	secret     string
 	dns        *brokertest.DNS
 	bucket     *buckettest.Server
@@ -93,12 +94,16 @@ func TestQualifyAsRoot(t *testing.T) {
 		if upgrades && !upgradesFirst {
 			c.upgrade()
 		}
+		c.load.startOffloading()
+		c.awaitOffloaded(true)
 		c.injectFaults(selected)
 		c.checkService()
 		c.load.audit()
 		c.load.checkOldBacklog()
+		c.load.history.audit()
 		c.verifyBucket()
 		c.load.remove()
+		c.awaitOffloaded(false)
 		c.checkLevels(idle)
 		confirms, deliveries := c.load.totals()
 		c.Logf("cycle %d passed after %s: %d messages confirmed, %d deliveries checked",

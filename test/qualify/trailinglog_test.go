@@ -48,7 +48,11 @@ func damageTrailingLog(c *campaign, n *node) func() {
 	return func() {
 		n.start()
 		c.firemq("cluster", "recover", "--data", c.restored.Options.Data)
+		// The copy needs the offloaded segments. A point that it does not know makes it a guest.
+		c.syncBucket()
+		c.restored.Options.Env = n.Options.Env
 		c.restored.start()
+		c.restored.Options.Env = nil
 		c.checkBodies(c.restored, sparseQueue, sparseMessages)
 		c.checkBodies(c.restored, oldQueue, oldMessages)
 		c.load.auditBackup(before)

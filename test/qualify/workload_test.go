@@ -36,6 +36,7 @@ type workload struct {
 	live     []*sink   // must keep up likewise
 	backlog  *sink     // is read only between faults, so that confirmed messages wait on disk
 	churns   []*churn
+	history  *history
 	cleanups []func()
 
 	native, idempotent, transactions *source // write to streams directly
