@@ -67,7 +67,7 @@ func (x *ctl) show(p []byte, columns []column) error {
 		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == pausedColumn })
 	}
 	if !slices.ContainsFunc(rows, isOffloaded) {
-		columns = slices.DeleteFunc(columns, func(c column) bool { return slices.Contains(tierColumns, c) })
+		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return slices.Contains(tierColumns, c) })
 	}
 	if !slices.ContainsFunc(rows, isCompacted) {
 		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == compactedColumn })
