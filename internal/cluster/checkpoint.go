@@ -20,15 +20,19 @@ const (
 	trailingStates = 2
 	// trailingSpace is the free space that a node needs for the longer WAL and the removed files.
 	trailingSpace = 8 * DiskHeadroom
+	// With less space, removed files of this size do not wait for checkpointInterval.
+	reclaimBytes = 4 << 20
 
 	fullDiskRetry = 100 * time.Millisecond
 )
 
 // checkpointer runs one checkpoint at a time. The fields describe the last one.
 type checkpointer struct {
-	busy   atomic.Bool // while set, the checkpoint's goroutine owns took, failed and trail
+	busy   atomic.Bool // while set, the checkpoint's goroutine owns took, failed, tight and trail
 	took   time.Duration
-	failed bool // for lack of space
+	failed bool  // for lack of space
+	tight  bool  // less than trailingSpace was free
+	peak   int64 // the largest size of the files since then
 	at     time.Time
 	index  uint64
 	bytes  int
@@ -36,12 +40,15 @@ type checkpointer struct {
 }
 
 func (k *checkpointer) due(n *Node, c *core) bool {
-	since := time.Since(k.at)
+	since, used := time.Since(k.at), n.disk.store.Used()
+	k.peak = max(k.peak, used)
 	switch {
 	case k.failed || n.diskFull.Load():
 		return since >= max(fullDiskRetry, k.took)
 	case c.appliedBytes-k.bytes >= checkpointBytes:
 		return true
+	case k.tight && k.peak-used >= reclaimBytes: // publishers may be waiting for that space
+		return since >= max(fullDiskRetry, checkpointShare*k.took)
 	}
 	changed := c.applied.Index > k.index || len(k.trail) > 0 || n.disk.garbage.Load()
 	return changed && since >= max(checkpointInterval, checkpointShare*k.took)
@@ -56,9 +63,11 @@ func (k *checkpointer) startIfDue(n *Node, c *core) {
 	// Before cluster version 3, a truncation copies a file, which a replay must still find.
 	mayTrail := !k.failed && !n.diskFull.Load() && s.Membership.Version >= 3 && c.appliedBytes-k.bytes >= checkpointBytes
 	k.at, k.index, k.bytes = time.Now(), s.Index, c.appliedBytes
+	k.peak = n.disk.store.Used()
 	k.busy.Store(true)
 	n.running.Go(func() {
-		err := k.write(n.disk, s, c.log, mayTrail && n.cfg.FreeSpace() >= trailingSpace)
+		k.tight = n.cfg.FreeSpace() < trailingSpace
+		err := k.write(n.disk, s, c.log, mayTrail && !k.tight)
 		if err != nil && !vfs.Full(err) {
 			n.fail(n.explain(err)) // stays busy: a failed fsync must not be retried
 			return
