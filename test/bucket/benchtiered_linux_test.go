@@ -208,21 +208,24 @@ func BenchmarkTieredStart(b *testing.B) {
 	broker := brokertest.Start(b, backedUp(b, store, interval.String()))
 	arguments := amqp.Table{"x-queue-type": "stream", "x-local-retention-bytes": 0}
 	must.Get(channel(b, broker).QueueDeclare("offloaded", true, false, false, false, arguments))(b)
-	restart := func() (ms, ready, listed, peak float64) {
+	restart := func() (figures [4]float64) {
+		memory := func(field string) float64 { return procField(b, broker, "status", field, 0) / 1024 }
 		syncPoint(b, broker)
 		broker.Stop(b)
 		begin := time.Now()
 		broker.Start(b)
-		ms = time.Since(begin).Seconds() * 1000
-		ready = procField(b, broker, "status", "VmRSS:", 0) / 1024
-		if s := syncPoint(b, broker); s.MissingObjects > 0 {
+		defer broker.Stop(b)
+		figures[0] = time.Since(begin).Seconds() * 1000
+		time.Sleep(3 * time.Second) // the broker frees the garbage of its recovery, and writes a point
+		figures[1], figures[2] = memory("VmRSS:"), memory("VmHWM:")
+		if s := syncPoint(b, broker); s.MissingObjects+s.Offload.LostObjects > 0 {
 			b.Fatalf("%+v", s)
 		}
-		defer broker.Stop(b)
-		return ms, ready, procField(b, broker, "status", "VmRSS:", 0) / 1024, procField(b, broker, "status", "VmHWM:", 0) / 1024
+		figures[3] = memory("VmHWM:")
+		return figures
 	}
 	writer := syncPoint(b, broker).Writer
-	ms, ready, listed, peak := restart()
+	without := restart()
 
 	content := make([]byte, 32*mib)
 	files := make([]offload.File, *offloadedFiles)
@@ -241,10 +244,10 @@ func BenchmarkTieredStart(b *testing.B) {
 	if q := must.Get(channel(b, broker).QueueDeclarePassive("offloaded", true, false, false, false, nil))(b); q.Messages == 0 {
 		b.Fatal("the stream lacks the segments")
 	}
-	msWith, readyWith, listedWith, peakWith := restart()
+	with := restart()
 	fmt.Printf("\n%-28s %10d %10d %7s  %s\n", "offloaded segments", 0, len(files), "ratio", "target")
-	printRatio("start, ms", ms, msWith, "at most 2000 more")
-	printRatio("RSS when ready, MiB", ready, readyWith, "at most 100 more")
-	printRatio("RSS after a listing, MiB", listed, listedWith, "")
-	printRatio("peak RSS, MiB", peak, peakWith, "")
+	printRatio("start, ms", without[0], with[0], "at most 2000 more")
+	printRatio("RSS after the start, MiB", without[1], with[1], "at most 100 more")
+	printRatio("peak of the start, MiB", without[2], with[2], "at most 100 more")
+	printRatio("peak of a listing, MiB", without[3], with[3], "")
 }
