@@ -176,7 +176,7 @@ var findings = map[string]words{
 	"federation-upstream-missing 2": {api.Warning, "policy", `The policy federates from an upstream that is not defined\.`,
 		`Its upstream set 'regions' lists the upstream 'east', which does not exist\.`, setUpstream},
 	"bucket-guest": {api.Critical, "node", `The broker is not backed up, .+`, `s3://acme/mq has points of the writer b, .+`,
-		"If this broker has lost its data, restore it from the bucket. If it is a copy, remove --bucket or use another prefix. " +
+		"If this broker has lost its data, restore it from the bucket. If it is a copy without offloaded streams, remove --bucket or use another prefix. " +
 			`If its data should replace the backup, stop the other broker and run "firemq ctl bucket take-over".`},
 	"bucket-conflict": {api.Critical, "node", `Another broker has written .+`, `.+ of the writer b\. This broker is the writer a\.`,
 		`Give each broker its own prefix. To keep this prefix for this broker, stop the other broker and run "firemq ctl bucket take-over".`},
@@ -191,12 +191,14 @@ var findings = map[string]words{
 	"bucket-local-damage": {api.Critical, "node", `The backup found damaged files .+`, `.+ wrong checksums: a, b\.`,
 		`Check the disk, and run "firemq doctor" on the stopped broker. New restore points can have the same damage.`},
 	"offload-bucket-wrong": {api.Critical, "node", `The broker lacks the bucket .+`, `.+ set --bucket to file:.+`,
-		"Restart the broker with the bucket that has the segments. It has deleted nothing there."},
+		"Restart the broker with the bucket that has the segments. The broker has not changed either bucket."},
+	"offload-guest": {api.Warning, "node", `Another broker decides .+`, `The owner of the prefix deletes .+`,
+		"This is expected in a drill. Otherwise stop the other broker, and take over before its restore points expire."},
 	"offload-paused": {api.Warning, "node", `The broker cannot offload .+`, `Denied\.`,
 		"Remove the cause before the disk alarm blocks publishers. The broker retries automatically."},
 	"offload-reads-failing": {api.Warning, "node", `The broker cannot download .+`, `Denied\.`,
 		"Repair the object store or correct the bucket settings. Consumers then continue without a gap."},
-	"offload-objects-lost": {api.Critical, "queue", `The bucket has lost .+`, `.+ affected\. The object data/\S+ of the segment \S+ is missing or archived\.`,
+	"offload-objects-lost": {api.Critical, "queue", `The bucket has lost .+`, `.+ affected, within the offsets 0 to 1\. The object data/\S+ of the segment \S+ is missing or archived\.`,
 		`Check the bucket's lifecycle rules, and restore the objects that "firemq ctl bucket status --json" lists. ` +
 			`If they are gone for good, "firemq ctl acknowledge-losses" lets consumers skip their messages.`},
 	"stream-not-offloaded": {api.Warning, "queue", `.+ but is not offloaded\.`, `The broker has no bucket\.`,

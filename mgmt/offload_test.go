@@ -82,9 +82,9 @@ func TestOffloadedStreamIsShown(t *testing.T) {
 }
 
 func TestOffloadFaultsAreReported(t *testing.T) {
-	status := api.BucketStatus{State: api.BucketWriter, Offload: &api.OffloadStatus{Paused: "denied", ReadError: "denied"}}
+	status := api.BucketStatus{State: api.BucketGuest, Offload: &api.OffloadStatus{Segments: 1, Paused: "denied", ReadError: "denied"}}
 	c := withBucket(start(t), fakeBucket{status: status}).client
-	for _, code := range []string{"offload-paused", "offload-reads-failing"} {
+	for _, code := range []string{"offload-guest", "offload-paused", "offload-reads-failing"} {
 		mgmt.CheckFinding(t, get[api.Report](c, "/health/report"), code, "n")
 	}
 	c.responds("GET //metrics", nil, 200, "firemq_offload_paused 1", "firemq_offload_reads_failing 1")

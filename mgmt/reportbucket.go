@@ -25,7 +25,7 @@ func (d *doctor) bucket() {
 	case api.BucketGuest:
 		d.node(api.Critical, "bucket-guest", "The broker is not backed up, because its bucket has another broker's restore points.",
 			fmt.Sprintf("%s has points of the writer %s, which this data directory does not know.", b.URL, b.OtherWriter),
-			"If this broker has lost its data, restore it from the bucket. If it is a copy, remove --bucket or use another prefix. "+
+			"If this broker has lost its data, restore it from the bucket. If it is a copy without offloaded streams, remove --bucket or use another prefix. "+
 				"If its data should replace the backup, "+takeOver)
 	case api.BucketConflict:
 		d.node(api.Critical, "bucket-conflict", "Another broker has written to the same bucket prefix, so old restore points are not removed.",

@@ -12,7 +12,8 @@ import (
 
 // offloading reports the faults of tiered storage that concern all streams. It precedes their own findings.
 func (d *doctor) offloading() {
-	o := d.s.bucketStatus().Offload
+	status := d.s.bucketStatus()
+	o := status.Offload
 	if o == nil {
 		return
 	}
@@ -21,9 +22,14 @@ func (d *doctor) offloading() {
 		id, _, _ := strings.Cut(l.Segment, "-")
 		d.lostObjects[id] = append(d.lostObjects[id], l)
 	}
+	if status.State == api.BucketGuest && o.Segments > 0 {
+		d.node(api.Warning, "offload-guest", "Another broker decides how long this broker's offloaded messages exist.",
+			"The owner of the prefix deletes the objects that its own restore points no longer need.",
+			"This is expected in a drill. Otherwise stop the other broker, and take over before its restore points expire.")
+	}
 	if o.BucketError != "" { // the other errors follow from it
 		d.node(api.Critical, "offload-bucket-wrong", "The broker lacks the bucket of its offloaded messages, so their consumers wait.",
-			d.bucketDetail(o.BucketError), "Restart the broker with the bucket that has the segments. It has deleted nothing there.")
+			d.bucketDetail(o.BucketError), "Restart the broker with the bucket that has the segments. The broker has not changed either bucket.")
 		return
 	}
 	if o.Paused != "" {
@@ -47,9 +53,11 @@ func (d *doctor) bucketDetail(text string) string {
 // streamOffloading reports a stream's lost objects, and local retention that has no effect.
 func (d *doctor) streamOffloading(q *broker.Queue, found func(severity, code, summary, cause, action string)) {
 	if lost := d.lostObjects[strconv.FormatUint(q.Stream().ID(), 10)]; len(lost) > 0 {
+		first, _ := q.Stream().Log.OffsetsOf(lost[0].Segment)
+		_, end := q.Stream().Log.OffsetsOf(lost[len(lost)-1].Segment)
 		found(api.Critical, "offload-objects-lost", "The bucket has lost offloaded messages of the stream, so consumers wait at the gap.",
-			d.bucketDetail(fmt.Sprintf("%s affected. The object %s of the segment %s is %s",
-				count(len(lost), "object is", "objects are"), lost[0].Object, lost[0].Segment, lost[0].Cause)),
+			d.bucketDetail(fmt.Sprintf("%s affected, within the offsets %d to %d. The object %s of the segment %s is %s",
+				count(len(lost), "object is", "objects are"), first, max(end, first+1)-1, lost[0].Object, lost[0].Segment, lost[0].Cause)),
 			`Check the bucket's lifecycle rules, and restore the objects that "firemq ctl bucket status --json" lists. `+
 				`If they are gone for good, "firemq ctl acknowledge-losses" lets consumers skip their messages.`)
 	}

@@ -48,6 +48,9 @@ func (s *Server) backup(ctx context.Context, b *broker.Broker, localOnly bool) (
 			return uint64(stats.Commits)
 		}, pinned.Done())
 		err := snapshot.Write(pacer.Writer(w))
+		if failed, ok := errors.AsType[*backup.SegmentError](err); ok {
+			in.dir.Tier.ReportError(failed.File, failed.Extent, err)
+		}
 		snapshot.Release()
 		in.backingUp.Unlock()
 		if w.CloseWithError(err); err != nil {

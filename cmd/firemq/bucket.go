@@ -143,12 +143,12 @@ func reportVerified(t terminal, checked []points.ID, r points.Report, o points.V
 		fmt.Fprintln(t.out, "DAMAGE", printable(problem))
 	}
 	if r.Acknowledged > 0 {
-		fmt.Fprintf(t.out, "NOTE the loss of %s of offloaded segments was acknowledged\n", count(r.Acknowledged, "object"))
+		fmt.Fprintf(t.out, "NOTE the loss of %s of offloaded segments was acknowledged; keep such objects, because their other messages have no copy\n", count(r.Acknowledged, "object"))
 	}
 	if damage == nil {
 		fmt.Fprintln(t.out, "No damage.")
 	}
-	if len(r.Broken) > 0 && len(r.Offloaded) == 0 { // an offloaded segment has no other copy
+	if len(r.Broken) > 0 && len(r.Offloaded)+r.Acknowledged == 0 { // an offloaded segment has no other copy
 		fmt.Fprintln(t.out, `To get an intact new point, delete the damaged objects and run "firemq ctl bucket sync".`)
 	}
 	if len(r.Broken) > 0 {

@@ -72,7 +72,12 @@ func (x *ctl) awaitBucket(operation string, timeout time.Duration) error {
 		return usagef("--timeout must be between 1s and 24h")
 	}
 	x.brokerWait = timeout
-	return x.showBucket(x.callBucket("POST", fmt.Sprintf("%s?timeout=%d", api.Path("bucket", operation), timeout/time.Second)))
+	b, err := x.callBucket("POST", fmt.Sprintf("%s?timeout=%d", api.Path("bucket", operation), timeout/time.Second))
+	err = x.showBucket(b, err)
+	if err == nil && operation == "sync" && b.Offload != nil && b.Offload.LostObjects > 0 {
+		return errors.New("the point was written, but the bucket lacks offloaded messages: see firemq ctl diagnose")
+	}
+	return err
 }
 
 func (x *ctl) confirmTakeOver() error {
@@ -83,7 +88,12 @@ func (x *ctl) confirmTakeOver() error {
 	if b.State == api.BucketOff {
 		return errors.New("continuous backup is off: start the broker with --bucket")
 	}
-	fmt.Fprintf(x.t.err, takeOverEffect+"\nTake over %s? [y/N] ", shortDuration(b.KeepSeconds), printable(b.URL))
+	fmt.Fprintf(x.t.err, takeOverEffect+"\n", shortDuration(b.KeepSeconds))
+	if o := b.Offload; o != nil && o.BucketError != "" {
+		fmt.Fprintf(x.t.err, "WARNING: this bucket lacks this broker's %s, which will count as lost. Check the URL.\n",
+			count(o.Segments, "offloaded segment"))
+	}
+	fmt.Fprintf(x.t.err, "Take over %s? [y/N] ", printable(b.URL))
 	answer, _ := bufio.NewReader(x.t.in).ReadString('\n') // no answer declines
 	if !slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(answer))) {
 		return errors.New("nothing was changed: answer yes, or use --yes")
@@ -92,7 +102,7 @@ func (x *ctl) confirmTakeOver() error {
 }
 
 var bucketStates = map[string]string{
-	api.BucketStarting: "starting (the broker has not listed the bucket yet)",
+	api.BucketStarting: "starting (the broker has not listed and accepted the bucket yet)",
 	api.BucketGuest:    "guest (NOT backed up, because the prefix has another broker's points; see firemq ctl diagnose)",
 	api.BucketConflict: "conflict (another broker writes to the prefix too; see firemq ctl diagnose)",
 }
@@ -122,6 +132,9 @@ func (x *ctl) showBucket(b api.BucketStatus, err error) error {
 	}
 	if b.MissingObjects > 0 {
 		missing = count(b.MissingObjects, "object") + "; see firemq bucket verify"
+	}
+	if b.Offload != nil && b.Offload.BucketError == b.Error {
+		b.Error = "" // offloadFacts has it
 	}
 	return x.printFacts(append([][2]string{
 		{"Bucket", b.URL},

@@ -21,7 +21,7 @@ func TestCtlBucket(t *testing.T) {
 	}))
 	defer guest.Close()
 	stranded := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		json.NewEncoder(w).Encode(api.BucketStatus{State: api.BucketOff, Offload: &api.OffloadStatus{Segments: 2, BucketError: "set --bucket"}})
+		json.NewEncoder(w).Encode(api.BucketStatus{State: api.BucketOff, Offload: &api.OffloadStatus{Segments: 2, LostObjects: 1, BucketError: "set --bucket"}})
 	}))
 	defer stranded.Close()
 	older := httptest.NewServer(http.NotFoundHandler())
@@ -41,6 +41,7 @@ func TestCtlBucket(t *testing.T) {
 		{guest.URL, "take-over --yes", "", 0, "s3://acme/mq", "/api/bucket/take-over?timeout=600"},
 		{guest.URL, "take-over", "n\n", 1, "its offloaded stream segments", ""},
 		{stranded.URL, "status", "", 0, "Wrong bucket  set --bucket", ""},
+		{stranded.URL, "sync", "", 1, "lacks offloaded messages", ""},
 		{older.URL, "status", "", 1, "upgrade it", ""},
 		{off, "status", "", 0, "with --bucket", ""},
 		{off, "sync", "", 1, "with --bucket", ""},

@@ -168,6 +168,19 @@ func (d *download) run(ctx context.Context, store ranged.Getter) error {
 	return err
 }
 
+// SegmentError reports an extent of an offloaded segment that an archive cannot include.
+type SegmentError struct {
+	File   string
+	Extent int
+	Err    error
+}
+
+func (e *SegmentError) Error() string {
+	return fmt.Sprintf("cannot read the offloaded segment %s: %v", e.File, e.Err)
+}
+
+func (e *SegmentError) Unwrap() error { return e.Err }
+
 // writeTo waits for the download. sum is the checksum of the extent so far.
 func (d *download) writeTo(archive *archiveWriter, sum *uint32) error {
 	e := d.file.Extents[d.extent]
@@ -180,7 +193,7 @@ func (d *download) writeTo(archive *archiveWriter, sum *uint32) error {
 		*sum = 0
 	}
 	if err != nil {
-		return fmt.Errorf("cannot read the offloaded segment %s: %w", d.file.Name, err)
+		return &SegmentError{path.Base(d.file.Name), d.extent, err}
 	}
 	if d.extent == 0 && d.at == 0 {
 		err = archive.begin(d.file.Name, d.file.Size())

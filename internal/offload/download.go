@@ -1,7 +1,6 @@
 package offload
 
 import (
-	"errors"
 	"io"
 	"slices"
 
@@ -86,14 +85,8 @@ func (c *cache) download(run []*block) (rest []*block, err error) {
 
 // judge records the result of a download. It returns nil for an acknowledged loss.
 func (c *cache) judge(id extentID, err error) error {
-	acknowledged := false
-	switch {
-	case c.ctx.Err() != nil:
-	case errors.Is(err, ranged.ErrNotFound):
-		acknowledged = c.tier.Report(id.file, id.index, Missing)
-	case errors.Is(err, ranged.ErrCorrupt):
-		acknowledged = c.tier.Report(id.file, id.index, Damaged)
-	default:
+	lost, acknowledged := c.tier.ReportError(id.file, id.index, err)
+	if !lost && c.ctx.Err() == nil {
 		c.tier.setReadError(err)
 	}
 	if err == nil {

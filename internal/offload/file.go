@@ -20,6 +20,8 @@ type Extent struct {
 	Sum            uint32 // CRC-32C
 	// Lost means that an operator has acknowledged its loss. It is still read if the object returns.
 	Lost bool
+	// OnlyDamaged limits Lost to wrong bytes, so that the object's removal is a new loss.
+	OnlyDamaged bool
 }
 
 // Size returns the size of the segment.
@@ -39,6 +41,10 @@ const (
 	maxRecordBytes = 32 << 20
 	maxExtentEnd   = 1 << 30
 	maxKeyBytes    = 255
+
+	// These share a number with the checksum of an extent.
+	lostFlag        = 1
+	onlyDamagedFlag = 1 << 33
 )
 
 func appendText(b []byte, text string) []byte {
@@ -56,11 +62,14 @@ func (f *File) encode() string {
 		}
 		previous = e.Object
 		b = appendText(binary.AppendUvarint(b, uint64(shared)), e.Object[shared:])
-		sumAndLost := uint64(e.Sum) << 1
+		sumAndFlags := uint64(e.Sum) << 1
 		if e.Lost {
-			sumAndLost++
+			sumAndFlags |= lostFlag
 		}
-		for _, n := range [...]uint64{uint64(e.Offset), uint64(e.Length), sumAndLost} {
+		if e.OnlyDamaged {
+			sumAndFlags |= onlyDamagedFlag
+		}
+		for _, n := range [...]uint64{uint64(e.Offset), uint64(e.Length), sumAndFlags} {
 			b = binary.AppendUvarint(b, n)
 		}
 	}
@@ -144,7 +153,8 @@ func (d *decoder) extent(previousLength int) (shared int, e Extent) {
 	e.Object = d.text()
 	e.Offset = d.number(maxExtentEnd)
 	e.Length = d.number(maxExtentEnd - e.Offset)
-	sumAndLost := d.number(1<<33 - 1)
-	e.Sum, e.Lost = uint32(sumAndLost>>1), sumAndLost&1 == 1
+	sumAndFlags := d.number(2*onlyDamagedFlag - 1)
+	e.Sum = uint32(sumAndFlags >> 1)
+	e.Lost, e.OnlyDamaged = sumAndFlags&lostFlag != 0, sumAndFlags&onlyDamagedFlag != 0
 	return shared, e
 }

@@ -159,11 +159,12 @@ func (x *Index) Remove(name string) bool {
 }
 
 // markLost sets Extent.Lost, which the next Flush commits.
-func (x *Index) markLost(id extentID) {
+func (x *Index) markLost(id extentID, cause Cause) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if f, _ := x.listing.Lookup(id.file); id.index < len(f.Extents) {
-		f.Extents[id.index].Lost = true
+		e := &f.Extents[id.index]
+		e.Lost, e.OnlyDamaged = true, cause == Damaged
 		x.apply(f.encode())
 	}
 }

@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
+	"math"
 	"slices"
+
+	"github.com/firemq/firemq/internal/bucket/ranged"
 )
 
 // Cause says why an extent cannot be read.
@@ -39,6 +41,10 @@ func (t *Tier) extent(id extentID) (_ Extent, found bool) {
 	return f.Extents[id.index], true
 }
 
+func (e *Extent) acknowledges(cause Cause) bool {
+	return e.Lost && (cause == Damaged || !e.OnlyDamaged)
+}
+
 // maxLoggedLosses keeps an emptied bucket from flooding the log.
 const maxLoggedLosses = 100
 
@@ -46,8 +52,8 @@ const maxLoggedLosses = 100
 func (t *Tier) Report(file string, index int, cause Cause) (acknowledged bool) {
 	id := extentID{file, index}
 	e, found := t.extent(id)
-	if !found || e.Lost {
-		return e.Lost
+	if !found || e.acknowledges(cause) {
+		return found
 	}
 	t.mu.Lock()
 	logged := t.losses[id] == "" && len(t.losses) < maxLoggedLosses && t.bucketErr == nil
@@ -58,6 +64,17 @@ func (t *Tier) Report(file string, index int, cause Cause) (acknowledged bool) {
 			"file", file, "object", e.Object, "cause", cause)
 	}
 	return false
+}
+
+// ReportError is Report for the error of a download. A failed request is no loss.
+func (t *Tier) ReportError(file string, index int, err error) (lost, acknowledged bool) {
+	switch {
+	case errors.Is(err, ranged.ErrNotFound):
+		return true, t.Report(file, index, Missing)
+	case errors.Is(err, ranged.ErrCorrupt):
+		return true, t.Report(file, index, Damaged)
+	}
+	return false, false
 }
 
 // Withdraw removes a loss with the given cause, because that has ended.
@@ -78,7 +95,7 @@ func (t *Tier) Losses(limit int) (losses []Loss) {
 		if len(losses) == limit || !t.verified {
 			break
 		}
-		if e, found := t.extent(id); found && !e.Lost {
+		if e, found := t.extent(id); found && !e.acknowledges(cause) {
 			losses = append(losses, Loss{File: id.file, Index: id.index, Extent: e, Cause: cause})
 		} else { // retention has removed the segment
 			delete(t.losses, id)
@@ -94,22 +111,17 @@ var ErrLosses = errors.New(`the bucket has lost offloaded segments; check its li
 
 // Acknowledge lets readers skip all current Losses, and returns their number.
 func (t *Tier) Acknowledge() (int, error) {
-	t.mu.Lock()
-	var ids []extentID
-	if t.verified {
-		ids = slices.Collect(maps.Keys(t.losses))
-		clear(t.losses)
-	}
-	t.mu.Unlock()
-	if len(ids) == 0 {
+	losses := t.Losses(math.MaxInt)
+	if len(losses) == 0 {
 		return 0, nil
 	}
-	for _, id := range ids {
-		t.Index.markLost(id)
+	for _, l := range losses {
+		t.Index.markLost(extentID{l.File, l.Index}, l.Cause)
+		t.Withdraw(l.File, l.Index, l.Cause)
 	}
-	t.o.Log.Warn("losses of offloaded stream segments acknowledged; consumers skip them", "objects", len(ids))
+	t.o.Log.Warn("losses of offloaded stream segments acknowledged; consumers skip them", "objects", len(losses))
 	if err := t.Index.Flush(); err != nil {
-		return len(ids), fmt.Errorf("cannot store the acknowledgement: %w", err)
+		return len(losses), fmt.Errorf("cannot store the acknowledgement: %w", err)
 	}
-	return len(ids), nil
+	return len(losses), nil
 }

@@ -156,8 +156,12 @@ func (o *Options) verifyBucket(ctx context.Context, h *History, owner *ownership
 		err = probe(ctx, o.Store, e.Object, e.Offset+e.Length)
 	}
 	if isUnusable(err) {
-		err = fmt.Errorf(`this bucket does not have the offloaded stream segments, which were last seen in %s; `+
-			`correct --bucket and --bucket-endpoint, or run "firemq ctl bucket take-over" if they are lost`, o.Tier.Index.Bucket())
+		fix := "check the bucket's mount or --bucket-endpoint"
+		if o.Tier.Moved() {
+			fix = "correct --bucket, or copy the remaining objects from " + o.Tier.Index.Bucket()
+		}
+		err = fmt.Errorf(`this bucket does not have the offloaded stream segments; %s; `+
+			`only if they are lost for good, run "firemq ctl bucket take-over"`, fix)
 		o.Tier.SetVerified(err)
 	} else if err == nil {
 		o.Tier.SetVerified(nil)

@@ -144,7 +144,7 @@ func TestWrongBucketChangesNothing(t *testing.T) {
 
 		b = startTiered(t, disk, new(buckettest.Memory))
 		want(t, "offloaded", b.grow(), 1)
-		wantError(t, b.dir.Tier.Status().BucketError, "correct --bucket")
+		wantError(t, b.dir.Tier.Status().BucketError, "does not have the offloaded")
 		_, e := b.conn.Browse(&broker.Browse{Queue: "history", Limit: 1, From: broker.Before(broker.StageStored)}, nil)
 		want(t, "the browser fails", e != nil, true)
 		want(t, "acknowledged", must.Get(b.dir.Tier.Acknowledge())(t), 0)

@@ -50,7 +50,8 @@ var (
 	errOperatorOffloads = wire.Errorf(wire.InvalidConfig,
 		"cannot stop offloading, because an operator policy sets a local retention for the topic; change that policy")
 	errKeepsRemoteData = wire.Errorf(wire.InvalidConfig,
-		"cannot disable remote storage without deleting remote data; set %[1]s=true,%[2]s=true to keep it, or %[1]s=false,%[3]s=true to delete it",
+		"cannot disable remote storage without deleting remote data; set %[1]s=true,%[2]s=true and local.retention.*=-2 to keep it, "+
+			"or %[1]s=false,%[3]s=true to delete it",
 		remoteStorage, copyDisable, deleteOnDisable)
 )
 

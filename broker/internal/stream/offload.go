@@ -283,3 +283,10 @@ func (l *Log) describeOffloaded(s *Stats, hidden int) {
 		s.FirstLocal = max(s.First, l.segments[o.prefix].first)
 	}
 }
+
+// OffsetsOf returns the first offset of the segment with a file name, and the offset after it.
+func (l *Log) OffsetsOf(name string) (first, end uint64) {
+	_, s, _ := parseName(name)
+	end, _ = l.endOf(&s)
+	return s.first, max(end, s.first)
+}

@@ -275,6 +275,11 @@ func TestReadersSkipOnlyAcknowledgedLosses(t *testing.T) {
 				}
 				wantRead(t, read, 4, 5, nil)
 			}
+			d.set("7", nil)
+			_, err = coldReader(t, open(t, d, l.config, l.records...), Start{FromOffset, 3})()
+			if (err == ErrCold) != (cause == offload.Damaged) {
+				t.Errorf("%s, acknowledged and then removed: %v", cause, err)
+			}
 		})
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"path/filepath"
 	"sort"
 	"time"
 )
@@ -54,9 +55,16 @@ type Damage struct {
 const (
 	corruptChunk = "corrupt stream chunk"
 	shortSegment = "the end of the stream segment is missing"
+	lostInBucket = "acknowledged loss in the bucket"
 )
 
+// Acknowledged reports whether the range is in an offloaded segment, whose loss an operator has accepted.
+func (d *Damage) Acknowledged() bool { return d.Reason == lostInBucket }
+
 func (d *Damage) Error() string {
+	if d.Acknowledged() {
+		return fmt.Sprintf("the bucket has lost %d bytes at position %d of the segment %s", d.Bytes, d.Offset, filepath.Base(d.File))
+	}
 	return fmt.Sprintf("%d bytes at position %d of %s are corrupt", d.Bytes, d.Offset, d.File)
 }
 
@@ -315,7 +323,11 @@ func (r *Reader) step() (bool, error) {
 	}
 	if from := r.pos; at > from {
 		r.pos, r.Lost = at, math.MaxUint64
-		return false, &Damage{r.file.path(), from, at - from, corruptChunk}
+		d := &Damage{r.file.path(), from, at - from, corruptChunk}
+		if r.file.offloaded {
+			d.Reason = lostInBucket
+		}
+		return false, d
 	}
 	if r.Lost == math.MaxUint64 || c.First > r.next && r.file.generation == 0 {
 		r.Lost = c.First

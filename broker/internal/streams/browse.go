@@ -131,6 +131,9 @@ func (b *browser) showChunk(c *stream.Chunk) {
 }
 
 func (b *browser) logDamage(err error) {
+	if isAcknowledged(err) { // the page shows the gap
+		return
+	}
 	b.stream.logError("browsing skipped a corrupt stream chunk; check the disk and run firemq doctor", err)
 }
 

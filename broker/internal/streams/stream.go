@@ -5,6 +5,7 @@
 package streams
 
 import (
+	"errors"
 	"log/slog"
 	"math/rand/v2"
 	"sync/atomic"
@@ -62,7 +63,16 @@ func (s *Stream) logError(text string, err error) {
 	s.host.Logger.Error(text, "queue", s.o.Name, "vhost", s.o.VHost, "error", err)
 }
 
+func isAcknowledged(err error) bool {
+	damage, ok := errors.AsType[*stream.Damage](err)
+	return ok && damage.Acknowledged()
+}
+
 func (s *Stream) reportCorrupt(err error) {
+	if isAcknowledged(err) {
+		s.host.Logger.Warn("stream consumer skipped offloaded messages whose loss was acknowledged", "queue", s.o.Name, "vhost", s.o.VHost, "error", err)
+		return
+	}
 	s.logError("stream consumer skipped a corrupt chunk; check the disk and run firemq doctor", err)
 	s.o.OnCorrupt()
 }
