@@ -5,13 +5,31 @@ import "github.com/firemq/firemq/internal/offload"
 // maxEstimates is how many probes of a search assume a steady rate of messages of equal size.
 const maxEstimates = 4
 
+// estimate chooses the probes of a search in an offloaded segment, where each is a request. It aims just
+// before the wanted key, and then just after it. The zero value bisects.
+type estimate struct {
+	left            int   // probes until it bisects
+	near            int64 // about the width of one request
+	lowKey, highKey int64 // at the ends of the range; 0 if unknown
+}
+
+// next returns the distance of the next probe from the start of a range.
+func (e *estimate) next(width, wanted int64) int64 {
+	if e.left <= 0 || width <= e.near || e.lowKey == 0 || wanted < e.lowKey || wanted >= e.highKey {
+		return width / 2
+	}
+	distance := int64(float64(width) * float64(wanted-e.lowKey) / float64(e.highKey-e.lowKey))
+	if distance > e.near {
+		return distance - e.near
+	}
+	return e.near
+}
+
 // bisection is the state of locate, which an error can interrupt.
 type bisection struct {
-	probes int
+	probed bool
 	high   int64 // the first wanted chunk is not far after this position
-	near   int64 // the distance that is read instead of searched
-
-	lowKey, highKey int64 // at Reader.pos and at high; see searchKey
+	estimate
 }
 
 // relocate makes the reader search for its offset before the next read.
@@ -21,21 +39,22 @@ func (r *Reader) relocate() { r.located, r.search = false, bisection{} }
 func (r *Reader) locate() error {
 	r.Passed = max(r.Passed, r.file.first)
 	b := &r.search
-	if b.probes == 0 {
-		*b = bisection{high: r.file.size, near: readAhead}
+	if !b.probed {
+		*b = bisection{high: r.file.size, estimate: estimate{near: readAhead}}
 	}
-	if b.probes == 0 && r.file.offloaded {
-		b.near = offload.ProbeBytes
+	if !b.probed && r.file.offloaded {
+		b.left, b.near = maxEstimates, offload.ProbeBytes
 		b.lowKey = r.searchKey(max(r.next, r.file.first), r.file.after)
 		b.highKey = r.searchKey(r.log.endOf(&r.file.segment))
 	}
 	for b.high-r.pos > b.near && (max(r.From, r.resume) > r.file.first || r.time.since > r.file.after) {
-		middle := r.nextProbe()
+		middle := r.pos + b.next(b.high-r.pos, r.searchKey(max(r.From, r.resume), r.time.since))
 		at, h, err := r.file.findHeader(middle)
 		if err != nil {
 			return err
 		}
-		b.probes++
+		b.probed = true
+		b.left--
 		if r.file.offloaded { // finding a header downloads much of a chunk
 			b.near = max(b.near, 2*h.size())
 		}
@@ -58,22 +77,7 @@ func (r *Reader) searchKey(offset uint64, time int64) int64 {
 	if r.time.since > r.file.after {
 		return time
 	}
-	return int64(offset)
-}
-
-// nextProbe interpolates in an offloaded segment, where each probe is a request. It aims just before the
-// wanted chunk, and then just after it.
-func (r *Reader) nextProbe() int64 {
-	b := &r.search
-	width, wanted := b.high-r.pos, r.searchKey(max(r.From, r.resume), r.time.since)
-	if !r.file.offloaded || b.probes >= maxEstimates || wanted < b.lowKey || wanted >= b.highKey {
-		return r.pos + width/2
-	}
-	distance := int64(float64(width) * float64(wanted-b.lowKey) / float64(b.highKey-b.lowKey))
-	if distance > b.near {
-		return r.pos + distance - b.near
-	}
-	return r.pos + b.near
+	return 1 + int64(offset)
 }
 
 // endOf returns the offset and the time at which a segment ends, or zeros if it is gone.

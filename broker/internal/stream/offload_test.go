@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/bucket/ranged"
+	"github.com/firemq/firemq/internal/frames/kafka"
+	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
 	"github.com/firemq/firemq/internal/offload"
 	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/internal/vfs"
@@ -364,6 +366,27 @@ func TestRecordTimesOfOffloadedSegments(t *testing.T) {
 		l.Configure(Config{MaxBytes: -1, Retention: 10 * hour, RecordLead: today})
 		if first := l.sweepUntilIdle(t, today); first != 30 {
 			t.Errorf("retention has reached the offset %d", first)
+		}
+	})
+}
+
+func TestSearchesInASteadyStreamTakeFewRequests(t *testing.T) {
+	playTiered(t, 8<<20, func(t *testing.T, l *rig, d *tieredDisk) {
+		d.cache = offload.DefaultCacheBytes
+		unsealed := kafkatest.Unsealed(0, kafkatest.Values(strings.Repeat("v", 100_000))...)
+		for n := range int64(260) {
+			unsealed.FirstTimestamp = today + n*1000
+			b, _ := kafka.Check(kafkatest.Encode(unsealed))
+			l.AppendKafka(&b, 1+n)
+			must(t, l.Commit())
+		}
+		l.offloadDue(t, 0)
+		for want := uint64(90); want < 160; want += 17 {
+			l = open(t, d, l.config, l.records...)
+			got, err := l.BisectRecordTime(today+int64(want)*1000, nil)
+			if requests := l.set.o.Tier.Status().Requests; got != want || err != nil || requests > 6 {
+				t.Errorf("found the offset %d for %d with %d requests: %v", got, want, requests, err)
+			}
 		}
 	})
 }

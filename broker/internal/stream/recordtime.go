@@ -3,6 +3,8 @@ package stream
 import (
 	"cmp"
 	"errors"
+
+	"github.com/firemq/firemq/internal/offload"
 )
 
 // Kafka records have their producer's timestamps, which need not rise. From its first Kafka batch
@@ -39,6 +41,7 @@ func (c *Chunk) recordTime() int64 {
 func (l *Log) BisectRecordTime(timestamp int64, quit <-chan struct{}) (uint64, error) {
 	stats := l.Stats()
 	low, high := stats.First, stats.Next
+	var guess estimate
 	l.mu.Lock()
 	if _, tracked := l.tracked[recordTimeKey]; !tracked { // chunk times rise only within a segment
 		if at, found := l.seekTime(timestamp); found {
@@ -46,19 +49,20 @@ func (l *Log) BisectRecordTime(timestamp int64, quit <-chan struct{}) (uint64, e
 			low = max(low, min(at.first, high))
 		}
 	} else if l.offloaded.segments > 0 {
-		low, high = l.narrowRecordTime(timestamp, low, high)
+		low, high, guess = l.narrowRecordTime(timestamp, low, high)
 	}
 	l.mu.Unlock()
 	for low < high {
-		middle := low + (high-low)/2
+		middle := low + uint64(guess.next(int64(high-low), timestamp))
+		guess.left--
 		end, highest, err := l.probe(middle, quit)
 		if err != nil {
 			return 0, err
 		}
 		if end > middle && highest < timestamp {
-			low = end
+			low, guess.lowKey = end, highest
 		} else {
-			high = middle
+			high, guess.highKey = middle, highest
 		}
 	}
 	return low, nil
@@ -66,7 +70,8 @@ func (l *Log) BisectRecordTime(timestamp int64, quit <-chan struct{}) (uint64, e
 
 // narrowRecordTime bisects the record times that are in memory, so that a search reads one segment.
 // l.mu is held.
-func (l *Log) narrowRecordTime(timestamp int64, low, high uint64) (uint64, uint64) {
+func (l *Log) narrowRecordTime(timestamp int64, low, high uint64) (_, _ uint64, guess estimate) {
+	size := int64(DefaultSegmentBytes)
 	for from, to := 0, len(l.segments); from < to && low < high; {
 		middle := (from + to) / 2
 		s := &l.segments[middle]
@@ -75,11 +80,14 @@ func (l *Log) narrowRecordTime(timestamp int64, low, high uint64) (uint64, uint6
 			to = middle
 		case before < timestamp:
 			from, low = middle+1, max(low, min(s.first, high))
+			guess.lowKey, size = before, s.size
 		default:
 			to, high = middle, min(high, max(s.first, low))
+			guess.highKey = before
 		}
 	}
-	return low, high
+	guess.left, guess.near = maxEstimates, 1+int64(high-low)/(1+2*size/offload.ProbeBytes)
+	return low, high, guess
 }
 
 // HighestRecordTime returns the highest timestamp of the committed records, including expired ones.
