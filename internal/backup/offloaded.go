@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -123,7 +124,7 @@ func (o *offloaded) writeTo(archive *archiveWriter) error {
 	var sum uint32
 	for d := range o.downloads() {
 		if len(queue) == maxDownloads {
-			if err := queue[0].writeTo(archive, &sum); err != nil {
+			if err := o.write(archive, queue[0], &sum); err != nil {
 				return err
 			}
 			d.content, queue = queue[0].content, queue[1:]
@@ -132,7 +133,7 @@ func (o *offloaded) writeTo(archive *archiveWriter) error {
 		running.Go(func() { d.result <- d.run(ctx, o.store) })
 	}
 	for _, d := range queue {
-		if err := d.writeTo(archive, &sum); err != nil {
+		if err := o.write(archive, d, &sum); err != nil {
 			return err
 		}
 	}
@@ -181,14 +182,14 @@ func (e *SegmentError) Error() string {
 
 func (e *SegmentError) Unwrap() error { return e.Err }
 
-// writeTo waits for the download. sum is the checksum of the extent so far.
-func (d *download) writeTo(archive *archiveWriter, sum *uint32) error {
+// write waits for a download. sum is the checksum of the extent so far.
+func (o *offloaded) write(archive *archiveWriter, d *download, sum *uint32) error {
 	e := d.file.Extents[d.extent]
 	err := <-d.result
 	*sum = crc32.Update(*sum, castagnoli, d.content)
 	if err == nil && d.at+downloadBytes >= e.Length {
 		if *sum != e.Sum && !e.Lost {
-			err = fmt.Errorf("%s: %w", e.Object, ranged.ErrCorrupt)
+			err = cmp.Or(o.verify(e), errors.New("a download was corrupt, although the object is intact; retry"))
 		}
 		*sum = 0
 	}
@@ -202,4 +203,16 @@ func (d *download) writeTo(archive *archiveWriter, sum *uint32) error {
 		_, err = archive.Write(d.content)
 	}
 	return err
+}
+
+// verify downloads an extent again, because one wrong response is no damage.
+func (o *offloaded) verify(e offload.Extent) error {
+	return o.store.Get(o.ctx, e.Object, e.Offset, e.Length, func(r io.Reader) error {
+		sum := crc32.New(castagnoli)
+		_, err := io.Copy(sum, r)
+		if err == nil && sum.Sum32() != e.Sum {
+			return ranged.ErrCorrupt
+		}
+		return err
+	})
 }

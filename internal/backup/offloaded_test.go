@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/firemq/firemq/internal/bucket/ranged"
@@ -18,16 +19,20 @@ import (
 
 // objects is a bucket that refuses downloads while the local files are pinned.
 type objects struct {
-	content  map[string]string
-	releases int
+	content    map[string]string
+	releases   int
+	longRanges atomic.Int64
 }
 
 func (o *objects) Get(_ context.Context, key string, offset, length int64, read func(io.Reader) error) error {
 	switch {
-	case o.releases != 1 || length > downloadBytes:
-		return errors.New("the files are pinned, or the range is too long")
+	case o.releases != 1:
+		return errors.New("the files are pinned")
 	case o.content[key] == "":
 		return ranged.ErrNotFound
+	}
+	if length > downloadBytes {
+		o.longRanges.Add(1)
 	}
 	return read(strings.NewReader(o.content[key][offset:][:length]))
 }
@@ -65,7 +70,7 @@ func TestArchiveIncludesOffloadedSegments(t *testing.T) {
 		FormatFile: "{\"format\":10}\n", "streams/1-1.seg": "text" + large, "streams/1-2.seg": "TEXT\x00\x00text",
 		"streams/1-3.seg": "text", "streams/1-4.seg": "disk",
 	}
-	if got := must.Get(contents(archive.Bytes()))(t); !maps.Equal(got, want) || store.releases != 1 {
+	if got := must.Get(contents(archive.Bytes()))(t); !maps.Equal(got, want) || store.releases != 1 || store.longRanges.Load() > 0 {
 		t.Errorf("the archive has %.30q after %d releases", got, store.releases)
 	}
 	for content, want := range map[string]error{"": ranged.ErrNotFound, "-x" + large[1:]: ranged.ErrCorrupt} {

@@ -148,6 +148,10 @@ func TestToolsCopyOffloadedStreams(t *testing.T) {
 	r.server.SetFault(buckettest.CorruptGet)
 	r.run(1, "backup failed", options.Data, "ctl", "backup", file)
 	b.AwaitLog(t, "cannot read the offloaded segment")
+	r.server.SetFault(buckettest.Healthy)
+	if found, left := status(t, b).Offload.LostObjects, syncPoint(t, b).Offload.LostObjects; found != 1 || left != 0 {
+		t.Errorf("the backup has reported %d objects, and %d remain after an intact download", found, left)
+	}
 	r.server.SetKeys("other", "keys", "")
 	r.run(1, "--local-only", options.Data, "ctl", "backup", file)
 	r.stopDuringHungArchive(b)
