@@ -126,7 +126,7 @@ var rules = []rule{
 // corePackages carry a message from a socket to the disk and back. Each includes those below it.
 var corePackages = []string{
 	"broker", "journal", "loop", "pool", "route", "session",
-	"internal/admission", "internal/cluster", "internal/flow", "internal/forwarded",
+	"internal/admission", "internal/cluster", "internal/flow", "internal/forwarded", "internal/offload",
 }
 
 func of(job string) func(test) bool {
