@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/go-stomp/stomp/v3"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
@@ -20,6 +21,22 @@ func TestEveryReaderSeesOneStream(t *testing.T) {
 	t.Parallel()
 	_, store := listen(t)
 	testEveryReader(t, store)
+}
+
+func TestSTOMPDeclaresLocalRetention(t *testing.T) {
+	t.Parallel()
+	_, store := listen(t)
+	b := brokertest.Start(t, tieredOptions(t, store))
+	conn := must.Get(stomp.Dial("tcp", b.Addr("stomp"), stomp.ConnOpt.Login("guest", "guest"), stomp.ConnOpt.Host("/")))(t)
+	defer conn.Disconnect()
+	events, header := series{"events", 8000}, stomp.SendOpt.Header
+	for i := range 3 {
+		must.Succeed(t, conn.Send("/queue/"+events.name, "", events.body(i), stomp.SendOpt.Receipt, header("x-queue-type", "stream"),
+			header("x-stream-max-segment-size-bytes", "8000"), header("x-local-retention-bytes", "0")))
+	}
+	if events.awaitOffloaded(t, b) == 0 {
+		t.Error("no message was offloaded")
+	}
 }
 
 func testEveryReader(t *testing.T, store bucket.Config) {
