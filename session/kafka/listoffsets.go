@@ -76,18 +76,54 @@ func (s *Session) listOffset(topic string, p *kmsg.ListOffsetsRequestTopicPartit
 }
 
 // maxColdSearchTime is when a request begins no further search in the bucket, so that its response
-// precedes the client's timeout. The client repeats the request for the remaining partitions.
+// precedes the client's timeout. The remaining partitions get a retriable error.
 const maxColdSearchTime = 10 * time.Second
+
+// partialSearch has the results of a request in which other partitions failed, by stream ID. A client
+// that repeats the whole request would otherwise never get beyond maxColdSearchTime.
+type partialSearch map[uint64]timeSearch
+
+// newPartialSearch returns nil if all searches have succeeded.
+func newPartialSearch(searches map[*broker.Queue]timeSearch) partialSearch {
+	succeeded := partialSearch{}
+	for q, search := range searches {
+		if search.result.ErrorCode == 0 {
+			succeeded[q.Stream().ID()] = search
+		}
+	}
+	if len(succeeded) == len(searches) {
+		return nil
+	}
+	return succeeded
+}
+
+// reuse sets the result of a search in an offloaded stream, if an earlier one is still correct.
+func (p partialSearch) reuse(q *broker.Queue, search timeSearch) bool {
+	earlier, found := p[q.Stream().ID()]
+	if !found || earlier.timestamp != search.timestamp {
+		return false
+	}
+	first, _, next := q.Stream().Offsets()
+	visible := int64(first) <= earlier.result.Offset && earlier.result.Offset < search.end
+	outdated := search.timestamp == highestTimestamp && earlier.end != int64(next)
+	if !visible || outdated {
+		return false
+	}
+	search.result.Offset, search.result.Timestamp = earlier.result.Offset, earlier.result.Timestamp
+	return true
+}
 
 // searchTimes reads from disk. Searches in offloaded streams run in parallel, because they mostly wait.
 func (s *Session) searchTimes(searches map[*broker.Queue]timeSearch) {
 	var running sync.WaitGroup
-	defer running.Wait()
 	slots := make(chan struct{}, maxColdPartitions)
 	began := time.Now()
 	for q, search := range searches {
 		if q.Stream().Log.Stats().OffloadedSegments == 0 {
 			search.run(q, s.quit)
+			continue
+		}
+		if s.searched.reuse(q, search) {
 			continue
 		}
 		slots <- struct{}{}
@@ -100,6 +136,8 @@ func (s *Session) searchTimes(searches map[*broker.Queue]timeSearch) {
 			search.run(q, s.quit)
 		})
 	}
+	running.Wait()
+	s.searched = newPartialSearch(searches)
 }
 
 func (t timeSearch) run(q *broker.Queue, quit <-chan struct{}) {

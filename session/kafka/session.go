@@ -85,6 +85,7 @@ type Session struct {
 	login    login
 	producer producer
 	matched  patternMatch
+	searched partialSearch // lent to searchTimes while the reader waits
 
 	limitedVersions bool // the client was told those of beforeKafka4
 

@@ -157,8 +157,13 @@ func (c *client) answered() (ids []uint32) {
 
 func (c *client) call(r kmsg.Request) kmsg.Response {
 	c.s.Helper()
+	return c.callWithin(time.Second, r)
+}
+
+func (c *client) callWithin(d time.Duration, r kmsg.Request) kmsg.Response {
+	c.s.Helper()
 	c.send(r)
-	c.wait(time.Second)
+	c.wait(d)
 	frames, response := c.responses(), r.ResponseKind()
 	if len(frames) != 1 {
 		c.s.Fatalf("%T version %d has %d responses; log:\n%s", r, r.GetVersion(), len(frames), &c.s.log)

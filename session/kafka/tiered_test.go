@@ -19,12 +19,12 @@ import (
 	"github.com/firemq/firemq/internal/vfs"
 )
 
-// playTiered has a bucket from which nothing may be read.
-func playTiered(t *testing.T, test func(*scene, *client)) {
+// playTiered has a bucket from which nothing may be read. Only a scene with a journal can offload.
+func playTiered(t *testing.T, journal string, test func(*scene, *client)) {
 	synctest.Test(t, func(t *testing.T) {
 		index := offload.NewIndex(vfs.NewMem(), "/")
 		tier := offload.NewTier(index, offload.Options{Store: struct{ ranged.Getter }{}})
-		s := newSceneWith(t, "/journal", broker.Offloading{Tier: tier, MayOffload: func() error { return nil }, RecordOffloaded: index.Add})
+		s := newSceneWith(t, journal, broker.Offloading{Tier: tier, MayOffload: func() error { return nil }, RecordOffloaded: index.Add})
 		test(s, s.dial())
 	})
 }
@@ -71,7 +71,7 @@ func TestRulesOfRemoteStorage(t *testing.T) {
 		"cleanup.policy=compact " + on:                           wire.InvalidConfig,
 		"local.retention.ms=9 retention.ms=5 " + on:              wire.InvalidConfig,
 	} {
-		playTiered(t, func(s *scene, c *client) {
+		playTiered(t, "", func(s *scene, c *client) {
 			topic := kmsg.CreateTopicsRequestTopic{Topic: "new", NumPartitions: 2, ReplicationFactor: -1}
 			all := kmsg.AlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: "t"}
 			var last int16
@@ -89,7 +89,7 @@ func TestRulesOfRemoteStorage(t *testing.T) {
 }
 
 func TestRemoteStorageIsEnabledAndDisabled(t *testing.T) {
-	playTiered(t, func(s *scene, c *client) {
+	playTiered(t, "/journal", func(s *scene, c *client) {
 		c.set("segment.bytes", "1")
 		c.set(localBytes, "0")
 		c.produceOne(one(0))
@@ -114,7 +114,7 @@ func TestRemoteStorageIsEnabledAndDisabled(t *testing.T) {
 }
 
 func TestTopicInheritsLocalRetention(t *testing.T) {
-	playTiered(t, func(s *scene, c *client) {
+	playTiered(t, "", func(s *scene, c *client) {
 		s.declareWith(map[string]string{"local-retention-bytes": "9", "local-retention-ms": "7"})
 		s.equal("arguments", c.tiering(), "true false 9 7")
 		s.limitLocalBytes(5, false)
@@ -129,7 +129,7 @@ func TestTopicInheritsLocalRetention(t *testing.T) {
 }
 
 func TestTopicKeepsOffloadedRecordsWithoutItsPolicy(t *testing.T) {
-	playTiered(t, func(s *scene, c *client) {
+	playTiered(t, "/journal", func(s *scene, c *client) {
 		s.limitLocalBytes(0, false)
 		c.set("segment.bytes", "1")
 		c.produceOne(one(0))
