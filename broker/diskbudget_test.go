@@ -219,6 +219,10 @@ func TestRetriesAreNotCopiedForEverOnAFullDisk(t *testing.T) {
 func TestLargeMessagesLeaveNoUnusedSpaceOnAFullDisk(t *testing.T) {
 	eachHistory(t, func(m *budgetModel) {
 		m.fanout("large", 1)
+		// The current segment can have enough obsolete records of the setup to be worth a copy. A consumed
+		// message fills it, so that each of the others has a segment without such records.
+		m.send("large", testSegment/2, 0, 0)
+		m.take("large0", 1, false)
 		for range 20 {
 			m.send("large", testSegment/2, 0, 0)
 			m.commit()
