@@ -6,7 +6,7 @@
   <artifactId>kafka-tests</artifactId>
   <version>0</version>
   <properties>
-    <kafka.version>4.1.1</kafka.version>
+    <kafka.version>4.4.0</kafka.version>
   </properties>
   <dependencies>
     <dependency>
