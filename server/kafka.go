@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/forwarded"
 	"github.com/firemq/firemq/loop"
 	"github.com/firemq/firemq/session"
@@ -29,6 +30,15 @@ type Kafka struct {
 
 	Limits         kafka.Limits
 	ProducerExpiry time.Duration // 0: one day
+}
+
+// format returns the data format that a cluster should allow. Clients negotiate their request
+// versions before they use a feature, so the cluster version cannot wait for a first use.
+func (k *Kafka) format() int {
+	if !k.enabled() {
+		return 0
+	}
+	return dataformat.Kafka44
 }
 
 func (k *Kafka) enabled() bool {

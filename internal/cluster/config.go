@@ -36,6 +36,8 @@ type Config struct {
 	AutoJoin bool
 	// Further has nodes beyond Peers that may exist. An empty node asks them before it founds a cluster.
 	Further map[string]string
+	// Format is the data format that this node's settings need, or 0.
+	Format int
 
 	// Lead runs a broker until the term is lost or retired. If it returns earlier, the node hands
 	// leadership to another one. Calls do not overlap.

@@ -20,7 +20,9 @@ const maxVersion = dataformat.MaxClusterVersion
 
 // defaultVersion is as far as the version rises without a request. A cluster that uses no later feature
 // can therefore return to an earlier release.
-var defaultVersion = dataformat.ClusterVersion(dataformat.Current)
+func (c *Config) defaultVersion() int {
+	return dataformat.ClusterVersion(max(dataformat.Current, c.Format))
+}
 
 // promotionLag is how many entries a learner may be behind when it becomes a voter.
 const promotionLag = 64
@@ -102,13 +104,13 @@ func (c *core) change(kind pb.ConfChangeType, id uint64, next membership) {
 }
 
 // reconcile proposes the next step that makes the node at each member's address a voter. reachable
-// has the current report of each such node, including this one.
-func (c *core) reconcile(reachable map[string]report) {
+// has the current report of each such node, including this one. The cluster version rises to at most version.
+func (c *core) reconcile(reachable map[string]report, version int) {
 	if c.raw.BasicStatus().RaftState != raft.StateLeader {
 		return
 	}
 	m, progress := c.applied.Membership, c.raw.Status().Progress
-	version, complete := defaultVersion, true
+	complete := true
 	for _, x := range m.Members {
 		node, up := reachable[x.Name]
 		version, complete = min(version, node.MaxVersion), complete && x.Voter

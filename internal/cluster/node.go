@@ -292,7 +292,7 @@ func (n *Node) run(c *core) (err error) {
 			n.watchCommits(c)
 			reachable := withoutDiverged(reports, n.cfg.Name)
 			n.reviewClaims(c, reachable)
-			c.reconcile(reachable)
+			c.reconcile(reachable, n.cfg.defaultVersion())
 			n.capacity.Store(newCapacity(c.applied.Membership, reachable, tailStep))
 			n.publishProgress(c, reachable)
 		}

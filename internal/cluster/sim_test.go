@@ -201,7 +201,7 @@ func (s *simulation) tick(n *simNode) {
 		n.limit.Store(newCapacity(c.applied.Membership, reachable, simUnit))
 		s.checkClock(n, reachable)
 		s.stepAdmin(c, reachable)
-		c.reconcile(reachable)
+		c.reconcile(reachable, new(Config).defaultVersion())
 		c.raiseVersion(s.requestedVersion, reachable)
 	}
 	s.process(n)

@@ -128,7 +128,7 @@ func (n *Node) knownMembers() membership {
 }
 
 func (n *Node) configuredMembers() membership {
-	m := membership{Revision: 1, Version: defaultVersion}
+	m := membership{Revision: 1, Version: n.cfg.defaultVersion()}
 	for name, address := range n.cfg.Peers {
 		m = m.with(member{Name: name, Address: address})
 	}
