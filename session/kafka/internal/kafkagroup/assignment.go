@@ -38,8 +38,12 @@ func (p topicPartition) compare(o topicPartition) int {
 // assignment is a sorted set of partitions, which is never changed in place.
 type assignment []topicPartition
 
+func (a assignment) find(p topicPartition) (index int, found bool) {
+	return slices.BinarySearchFunc(a, p, topicPartition.compare)
+}
+
 func (a assignment) has(p topicPartition) bool {
-	_, found := slices.BinarySearchFunc(a, p, topicPartition.compare)
+	_, found := a.find(p)
 	return found
 }
 

@@ -291,19 +291,6 @@ func TestFrozenBrokerKeepsItsMembers(t *testing.T) {
 	})
 }
 
-func TestEarlierEpochCommitsUntilARevocation(t *testing.T) {
-	play(t, inMemory, func(s *scene) {
-		c := s.reader("c", "t")
-		s.converge(1, c)
-		first := c.epoch
-		s.growTopic("t", 1)
-		s.converge(2, c)
-		s.equal("the epoch has risen, and the commit", []any{c.epoch > first, s.commitAs(c.id, first, 1)}, "[true 0]")
-		s.converge(3, c, s.reader("other", "t"))
-		s.equal("commit after a revocation", s.commitAs(c.id, first, 1), kafka.StaleMemberEpoch)
-	})
-}
-
 func TestGroupChangesItsProtocolAcrossCrashes(t *testing.T) {
 	play(t, onDisk, func(s *scene) {
 		s.commitAs("", -1, 7)

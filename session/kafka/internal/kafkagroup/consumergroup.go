@@ -49,11 +49,12 @@ type consumerState struct {
 	subscription
 	Assigned assignment `json:"assigned,omitempty"`
 	Revoking assignment `json:"revoking,omitempty"` // it has been told to give these up
+	Since    []int32    `json:"since,omitempty"`    // the epoch at which it got each of owned()
 }
 
 func (s *consumerState) equal(o *consumerState) bool {
 	return s.consumerFields == o.consumerFields && s.subscription.equal(&o.subscription) &&
-		slices.Equal(s.Assigned, o.Assigned) && slices.Equal(s.Revoking, o.Revoking)
+		slices.Equal(s.Assigned, o.Assigned) && slices.Equal(s.Revoking, o.Revoking) && slices.Equal(s.Since, o.Since)
 }
 
 // consumerFields is the comparable part of consumerState.
@@ -103,6 +104,7 @@ type consumerMember struct {
 	record   broker.RecordID
 	expires  time.Time
 	revokeBy time.Time // valid while Revoking is not empty
+	warned   bool      // see ignoresCommit
 
 	// What this broker knows of the client; see hasRevoked.
 	informedOn *Connection // on which it last sent the assignment
@@ -160,7 +162,7 @@ func (g *consumerGroup) store(m *consumerMember, next consumerState) *kafka.Erro
 		return errGroupFull
 	}
 	g.touch()
-	if !g.replace(&m.record, record{Kind: kindConsumer, Generation: g.generation, Consumer: &next}) {
+	if !g.saveConsumer(&m.record, &next) {
 		return errGroupNotStored
 	}
 	g.apply(m, next)
@@ -202,6 +204,11 @@ func (g *consumerGroup) remove(m *consumerMember) {
 	g.touch()
 	if g.state == Empty { // the offsets expire from now on
 		g.save()
+	}
+	// Only this member's record may have the group's epoch, which must not repeat after a restart.
+	for _, other := range g.byID {
+		g.saveConsumer(&other.record, &other.consumerState)
+		break
 	}
 	g.c.forget(m.record)
 }
@@ -263,19 +270,6 @@ func (g *consumerGroup) identify(id string, instance *string) (*consumerMember, 
 		return nil, kafka.Errorf(kafka.FencedInstanceID, "another consumer has taken this group.instance.id; give each its own")
 	}
 	return m, nil
-}
-
-// checkEpoch fences the offsets of a member that may have lost partitions. A request can cross the
-// heartbeat that raises the epoch, so earlier epochs stay valid until a revocation.
-func (g *consumerGroup) checkEpoch(id string, instance *string, epoch int32) (code int16) {
-	m, e := g.identify(id, instance)
-	switch {
-	case e != nil:
-		return e.Code
-	case epoch < m.OldestEpoch || epoch > m.Epoch:
-		return kafka.StaleMemberEpoch
-	}
-	return 0
 }
 
 // expel is Coordinator.Leave for this protocol, in which only operators send that request.

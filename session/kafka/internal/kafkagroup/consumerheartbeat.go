@@ -163,7 +163,8 @@ func (g *consumerGroup) leave(m *consumerMember, epoch int32) *kafka.Error {
 		return nil
 	}
 	next := m.consumerState
-	next.Epoch, next.PreviousEpoch, next.Revoking = pauseEpoch, pauseEpoch, nil
+	next.Epoch, next.PreviousEpoch = pauseEpoch, pauseEpoch
+	next.setPartitions(m.Assigned, nil)
 	g.keepAlive(m)
 	return g.store(m, next)
 }

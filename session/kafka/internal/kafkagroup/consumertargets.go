@@ -137,29 +137,47 @@ func (m *consumerMember) noteOwnership(owned ownership, before assignment) {
 	m.disclaimed = len(m.Revoking) > 0 && owned.count(m.Revoking) == 0
 }
 
-// reconcile returns a member's next step toward its target. It first revokes, and then gets the
-// group's epoch and the partitions that have no other owner. heard is the epoch in its heartbeat.
+// reconcile returns a member's next step toward its target. heard is the epoch in its heartbeat.
 func (g *consumerGroup) reconcile(m *consumerMember, heard int32, revoked bool) consumerState {
-	next := m.consumerState
 	joins := heard == joinEpoch // the member has no partitions
-	if g.reconciled(m) || !revoked && !joins {
-		return next
+	switch {
+	case g.reconciled(m), !revoked && !joins:
+		return m.consumerState
+	case len(m.surplus()) > len(m.Revoking) && !joins:
+		return m.revocation()
 	}
-	kept, lost := m.Assigned.split(m.target.has)
-	if len(lost) > 0 && !joins {
-		// The member keeps its epoch, with which it can still commit. It therefore also keeps the
-		// partitions of an earlier revocation from the others.
-		next.Assigned, next.Revoking = kept, slices.Concat(m.Revoking, lost)
-		slices.SortFunc(next.Revoking, topicPartition.compare)
-		return next
-	}
-	next.Revoking = nil
-	next.Assigned, _ = m.target.split(func(p topicPartition) bool { return g.owners[p] == nil || g.owners[p] == m })
+	return g.promotion(m, heard)
+}
+
+// surplus returns the partitions that the member must give up before it gets the group's epoch.
+func (m *consumerMember) surplus() assignment {
+	_, lost := m.Assigned.split(m.target.has)
+	lost = append(lost, m.Revoking...)
+	slices.SortFunc(lost, topicPartition.compare)
+	return lost
+}
+
+// revocation is the first step. The member keeps its epoch, with which it can still commit. It
+// therefore also keeps the partitions of an earlier revocation from the others.
+func (m *consumerMember) revocation() consumerState {
+	next := m.consumerState
+	kept, _ := m.Assigned.split(m.target.has)
+	next.setPartitions(kept, m.surplus())
+	return next
+}
+
+// promotion is the second step. The member releases its surplus, and gets the group's epoch and the
+// partitions of its target that have no other owner.
+func (g *consumerGroup) promotion(m *consumerMember, heard int32) consumerState {
+	next := m.consumerState
 	if next.Epoch != g.generation {
 		next.Epoch, next.PreviousEpoch = g.generation, heard
 	}
-	if len(lost)+len(m.Revoking) > 0 || next.OldestEpoch == 0 {
+	if len(m.surplus()) > 0 || next.OldestEpoch == 0 {
 		next.OldestEpoch = next.Epoch
 	}
+	available, _ := m.target.split(func(p topicPartition) bool { return g.owners[p] == nil || g.owners[p] == m })
+	next.Revoking = nil // a revoked partition that returns counts as new
+	next.setPartitions(available, nil)
 	return next
 }

@@ -76,10 +76,12 @@ func (g *group) deleteOffset(p Partition) {
 func (c *Coordinator) Commit(r *kmsg.OffsetCommitRequest, offsets []Offset) (codes []int16) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	refusal := c.checkCommit(r)
+	refusal := c.checkCommit(r, offsets)
+	g := c.groups[r.Group]
 	for i := range offsets {
 		code := refusal
-		if code == 0 {
+		ignored := code == 0 && g.hasConsumers() && g.consumers.ignoresCommit(r.MemberID, &offsets[i])
+		if code == 0 && !ignored {
 			code = c.commit(r.Group, &offsets[i])
 		}
 		codes = append(codes, code)
@@ -98,7 +100,7 @@ func (c *Coordinator) Reset(id string, offsets []Offset) (code int16) {
 	return code
 }
 
-func (c *Coordinator) checkCommit(r *kmsg.OffsetCommitRequest) (code int16) {
+func (c *Coordinator) checkCommit(r *kmsg.OffsetCommitRequest, offsets []Offset) (code int16) {
 	g := c.groups[r.Group]
 	switch {
 	case !validID(r.Group):
@@ -108,7 +110,7 @@ func (c *Coordinator) checkCommit(r *kmsg.OffsetCommitRequest) (code int16) {
 	case g == nil:
 		return kafka.IllegalGeneration
 	case g.consumers != nil:
-		return g.consumers.checkEpoch(r.MemberID, r.InstanceID, r.Generation)
+		return g.consumers.checkCommit(r.MemberID, r.InstanceID, r.Generation, offsets)
 	}
 	m, code := g.current(r.MemberID, r.InstanceID, r.Generation)
 	switch {
@@ -161,7 +163,7 @@ func (c *Coordinator) CheckFetch(q *kmsg.OffsetFetchRequestGroup) (code int16) {
 	if g == nil || g.consumers == nil || q.MemberID == nil || q.MemberEpoch < 0 {
 		return 0
 	}
-	return g.consumers.checkEpoch(*q.MemberID, nil, q.MemberEpoch)
+	return g.consumers.checkFetch(*q.MemberID, q.MemberEpoch)
 }
 
 // Offset returns a group's committed offset for one partition. Without one, only Unstable is set.

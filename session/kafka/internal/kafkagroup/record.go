@@ -84,6 +84,10 @@ func (g *group) save() {
 	}
 }
 
+func (g *group) saveConsumer(id *broker.RecordID, s *consumerState) bool {
+	return g.replace(id, record{Kind: kindConsumer, Generation: g.generation, Consumer: s})
+}
+
 func (g *group) saveOffset(p Partition, o *offset) bool { return g.replace(&o.record, o.stored(p)) }
 
 // stored returns the offset's record without its group and its time.
@@ -157,6 +161,7 @@ func (c *Coordinator) restore(r *record, id broker.RecordID) {
 	g.drop(func(*member) bool { return true })
 	if r.Consumer != nil {
 		g.generation = max(g.generation, r.Generation)
+		r.Consumer.restoreSince(r.Generation)
 		g.useConsumerProtocol().restore(*r.Consumer, id)
 		return
 	}

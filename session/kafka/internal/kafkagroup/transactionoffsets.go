@@ -25,8 +25,8 @@ func (c *Coordinator) CommitInTransaction(r *kmsg.TxnOffsetCommitRequest, offset
 	case !t.groups[r.Group] && r.Version < firstImplicitGroup:
 		return errNotAdded
 	}
-	if code := c.checkMember(r); code != 0 {
-		return kafka.Errorf(code, "the consumer is not a current member of group '%s'; abort the transaction", r.Group)
+	if code := c.checkMember(r, offsets); code != 0 {
+		return kafka.Errorf(code, "the consumer is not the current owner of these partitions in group '%s'; abort the transaction", r.Group)
 	}
 	added, growth := map[groupPartition]*offset{}, 0
 	for i := range offsets {
@@ -50,7 +50,7 @@ func (c *Coordinator) CommitInTransaction(r *kmsg.TxnOffsetCommitRequest, offset
 }
 
 // checkMember fences a consumer that has lost its partitions. A client need not name its consumer.
-func (c *Coordinator) checkMember(r *kmsg.TxnOffsetCommitRequest) (code int16) {
+func (c *Coordinator) checkMember(r *kmsg.TxnOffsetCommitRequest, offsets []Offset) (code int16) {
 	g := c.groups[r.Group]
 	switch {
 	case r.Generation < 0 && r.MemberID == "" && r.InstanceID == nil:
@@ -60,11 +60,7 @@ func (c *Coordinator) checkMember(r *kmsg.TxnOffsetCommitRequest) (code int16) {
 	case g == nil:
 		return kafka.IllegalGeneration
 	case g.consumers != nil:
-		code = g.consumers.checkEpoch(r.MemberID, r.InstanceID, r.Generation)
-		if code == kafka.StaleMemberEpoch { // producers do not know that code
-			return kafka.IllegalGeneration
-		}
-		return code
+		return g.consumers.checkTransactionalCommit(r.MemberID, r.InstanceID, r.Generation, offsets)
 	}
 	_, code = g.current(r.MemberID, r.InstanceID, r.Generation)
 	return code
