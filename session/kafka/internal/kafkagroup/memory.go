@@ -43,7 +43,7 @@ func (c *Coordinator) fits(id string, n int) bool {
 func (c *Coordinator) evictGroups(bytes int, keep string) bool {
 	for left := c.byUse.Len(); left > 0 && c.memory > bytes; left-- {
 		g := c.byUse.Front().Value.(*group)
-		if g.id == keep || !g.idle() {
+		if g.id == keep || !g.idle() || g.inTransaction() {
 			c.byUse.MoveToBack(g.use)
 			continue
 		}
@@ -58,6 +58,9 @@ func (c *Coordinator) evictGroups(bytes int, keep string) bool {
 }
 
 func (g *group) idle() bool { return g.state == Empty && len(g.invited) == 0 }
+
+// inTransaction reports whether an offset is pending. After an abort, consumers need the earlier one.
+func (g *group) inTransaction() bool { return g.c.transactions.pending[g.id] > 0 }
 
 // fits reports whether a transactional ID can take a number of bytes. It can remove other IDs.
 func (t *transaction) fits(bytes int) bool {

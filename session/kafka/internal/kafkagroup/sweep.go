@@ -54,6 +54,8 @@ func (g *group) sweep(now int64, mono time.Time) {
 	limit := c.hub.limits.OffsetExpiry
 	switch expiry := g.lastUsed + limit.Milliseconds(); {
 	case !g.idle():
+	case g.inTransaction():
+		g.markChanged() // an abort does not mark it
 	case len(g.offsets) == 0:
 		c.remove(g)
 	case now > expiry && mono.Sub(g.usedAt) > limit:

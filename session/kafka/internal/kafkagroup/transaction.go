@@ -42,6 +42,7 @@ type transactions struct {
 	byID     map[string]*transaction
 	open     map[int64]*transaction // by producer ID
 	unstable map[groupPartition]int // how many open transactions have an offset for it
+	pending  map[string]int         // the sum of unstable for each group
 	byUse    usageHeap              // the IDs that can expire, which are those without an open transaction
 	memory   int
 	evicted  uint64
@@ -49,6 +50,7 @@ type transactions struct {
 
 func (all *transactions) init() {
 	all.byID, all.open, all.unstable = map[string]*transaction{}, map[int64]*transaction{}, map[groupPartition]int{}
+	all.pending = map[string]int{}
 }
 
 type groupPartition struct {

@@ -364,3 +364,19 @@ func TestTransactionsSurviveACrashAtEveryWrite(t *testing.T) {
 		})
 	})
 }
+
+func TestPendingOffsetKeepsItsGroup(t *testing.T) {
+	play(t, onDisk, func(s *scene) {
+		s.limits.OffsetExpiry = transactionTimeout / 4
+		s.commitAs("", -1, 7)
+		w := s.writer("w")
+		s.equal("pending commit", w.commitPending(Partition{"t", 0}, "", -1, 9), 0)
+		s.crash()
+		s.elapse(2 * s.limits.OffsetExpiry)
+		s.equal("evicted", s.evictGroups(0, ""), false)
+		s.succeed(s.EndTransaction(w.id, w.Producer, false))
+		s.equal("offsets after the abort", s.committed(), `[7 "\xff"]`)
+		s.elapse(s.limits.OffsetExpiry)
+		s.equal("state after the next sweep", s.Group("g").State, Dead)
+	})
+}

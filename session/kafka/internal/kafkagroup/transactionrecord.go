@@ -143,10 +143,8 @@ func (t *transaction) apply(next transactionState, record broker.RecordID) {
 	all := &t.c.transactions
 	delete(all.open, t.producer.ID)
 	for key := range t.offsets {
-		all.unstable[key]--
-		if all.unstable[key] == 0 {
-			delete(all.unstable, key)
-		}
+		decrement(all.unstable, key)
+		decrement(all.pending, key.group)
 	}
 	if next.producer != t.producer {
 		clear(t.newestConnection[:])
@@ -159,10 +157,18 @@ func (t *transaction) apply(next transactionState, record broker.RecordID) {
 	}
 	for key := range t.offsets {
 		all.unstable[key]++
+		all.pending[key.group]++
 	}
 	memory := t.estimateMemory(t.id)
 	all.memory += memory - t.memory
 	t.memory = memory
+}
+
+func decrement[K comparable](counts map[K]int, key K) {
+	counts[key]--
+	if counts[key] == 0 {
+		delete(counts, key)
+	}
 }
 
 // restoreTransaction applies records oldest first. An open transaction keeps its deadline.
