@@ -1,5 +1,7 @@
 package broker
 
+import "github.com/firemq/firemq/broker/internal/topics"
+
 func (b *Broker) kafkaTopic(v *VHost, name string) *KafkaTopic {
 	return v.topics.Snapshot(name, &b.topo.RWMutex)
 }
@@ -22,6 +24,18 @@ func (b *Broker) KafkaTopic(vhost, name string) *KafkaTopic {
 // KafkaTopic returns a topic of the connection's vhost, or nil. It checks no permission, and does
 // not keep name. Any goroutine may call it.
 func (c *Conn) KafkaTopic(name string) *KafkaTopic { return c.b.kafkaTopic(c.vhost, name) }
+
+// KafkaTopicByUUID is Conn.KafkaTopic for the ID that clients see.
+func KafkaTopicByUUID(c *Conn, uuid [16]byte) *KafkaTopic {
+	t := c.KafkaTopic(c.vhost.topics.NameOf(uuid))
+	if t == nil || t.UUID != uuid { // a new topic can take the name between the two lookups
+		return nil
+	}
+	return t
+}
+
+// KafkaTopicUUID returns the UUID for a topic's Name and ID, also after its deletion.
+func KafkaTopicUUID(name string, id uint64) [16]byte { return topics.UUID(name, id) }
 
 // KafkaTopics lists the topics of a vhost by name. It holds the topology lock for one topic at a
 // time, so the list may mix topics from before and after a change.

@@ -42,6 +42,7 @@ func (v topicQueues) HasHadMessages(name string) bool {
 func (v topicQueues) Snapshot(d *TopicDef) (*KafkaTopic, *atomic.Bool) {
 	n := len(d.Partitions)
 	t := &KafkaTopic{Name: d.Name, ID: d.ID, Partitions: make([]*Queue, n), Streams: make([]string, n), super: d.SuperStream}
+	t.UUID = topics.UUID(d.Name, d.ID)
 	for i, p := range d.Partitions {
 		t.Partitions[i], t.Streams[i] = v.stream(p.Stream), p.Stream
 		if v.topics.IsForeign(p.Stream, d.Name) {

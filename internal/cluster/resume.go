@@ -6,6 +6,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/forwarded"
 )
 
@@ -20,8 +21,8 @@ var errNotResumed = errors.New("the leader has closed the connection")
 
 // Resume is Forward for a client that should outlast a leader change. after is the term of its previous
 // tunnel, or 0. Resume waits for as long as a majority is electing a leader or that leader is starting,
-// and calls waiting every few seconds meanwhile.
-func (n *Node) Resume(ctx context.Context, after uint64, origin func() forwarded.Origin, waiting func()) (_ net.Conn, term uint64, _ error) {
+// and calls waiting every few seconds meanwhile, with the data format that the cluster allows.
+func (n *Node) Resume(ctx context.Context, after uint64, origin func() forwarded.Origin, waiting func(format int)) (_ net.Conn, term uint64, _ error) {
 	supported := n.currentView().membership.Version >= resumeVersion
 	for deadline := time.Now().Add(n.clientWait()); ; {
 		if after > 0 && (!supported || n.drained.Load() || n.stopping.Load() || n.stalled.Load()) {
@@ -40,7 +41,7 @@ func (n *Node) Resume(ctx context.Context, after uint64, origin func() forwarded
 		}
 		if supported && n.expectsLeader() {
 			deadline = time.Now().Add(n.clientWait())
-			waiting()
+			waiting(dataformat.OfCluster(n.currentView().membership.Version))
 		}
 		if !time.Now().Before(deadline) {
 			return nil, 0, err

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 	"sync"
@@ -67,7 +68,7 @@ type fetch struct {
 
 func newFetcher(s *Session) *fetcher {
 	f := &fetcher{s: s, timer: time.NewTimer(0), versions: currentVersions(s.conn)}
-	f.topics, f.excluded = map[string]*fetchTopic{}, map[*fetchPartition]uint64{}
+	f.topics, f.excluded = map[wire.Topic]*fetchTopic{}, map[*fetchPartition]uint64{}
 	f.signal = make(chan struct{}, 1)
 	return f
 }
@@ -257,7 +258,9 @@ func (f *fetcher) report() []*fetchPartition {
 			changed = append(changed, p)
 		}
 	}
-	slices.SortStableFunc(changed, func(a, b *fetchPartition) int { return cmp.Compare(a.topic.name, b.topic.name) })
+	slices.SortStableFunc(changed, func(a, b *fetchPartition) int {
+		return cmp.Or(cmp.Compare(a.topic.Name, b.topic.Name), bytes.Compare(a.topic.ID[:], b.topic.ID[:]))
+	})
 	return changed
 }
 
@@ -281,7 +284,7 @@ func (f *fetcher) send() {
 	r.Partitions = slices.Grow(r.Partitions[:0], len(parts))[:len(parts)]
 	for i, p := range parts {
 		r.Partitions[i] = wire.FetchedPartition{
-			Topic: p.topic.name, Index: p.index, ErrorCode: p.code, RecordBytes: p.records.Size(),
+			Topic: &p.topic.Topic, Index: p.index, ErrorCode: p.code, RecordBytes: p.records.Size(),
 			HighWatermark: p.reported.highWatermark, LastStable: p.reported.lastStable, LogStart: p.reported.logStart,
 			Aborted: p.records.Aborted,
 		}

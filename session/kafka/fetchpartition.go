@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/firemq/firemq/broker"
+	wire "github.com/firemq/firemq/internal/frames/kafka"
 )
 
 const (
@@ -20,7 +21,7 @@ const (
 // An included partition is either pending, or its cursor waits at the end of the stream and has
 // nothing to report. A fetch looks only at the pending ones, so an idle partition costs nothing.
 type partitionSet struct {
-	topics   map[string]*fetchTopic
+	topics   map[wire.Topic]*fetchTopic
 	excluded map[*fetchPartition]uint64 // kept for their cursors, with the fetch that excluded them
 	pending  []*fetchPartition          // in the order in which they are served
 	included int
@@ -32,7 +33,7 @@ type partitionSet struct {
 }
 
 type fetchTopic struct {
-	name       string
+	wire.Topic                    // as the client names it
 	snapshot   *broker.KafkaTopic // no newer than the streams of the partitions; nil if it is missing
 	partitions map[int32]*fetchPartition
 }
@@ -68,12 +69,12 @@ type offsetRange struct{ logStart, lastStable, highWatermark int64 }
 
 var unknownRange = offsetRange{-1, -1, -1}
 
-func (set *partitionSet) topic(name string) *fetchTopic {
-	t := set.topics[name]
+func (set *partitionSet) topic(named wire.Topic) *fetchTopic {
+	t := set.topics[named]
 	if t == nil {
-		t = &fetchTopic{name: name, partitions: map[int32]*fetchPartition{}}
-		set.topics[name] = t
-		set.memory += partitionMemory + len(name)
+		t = &fetchTopic{Topic: named, partitions: map[int32]*fetchPartition{}}
+		set.topics[named] = t
+		set.memory += partitionMemory + len(t.Name)
 	}
 	return t
 }
@@ -120,8 +121,8 @@ func (set *partitionSet) remove(p *fetchPartition) {
 	delete(t.partitions, p.index)
 	set.memory -= partitionMemory
 	if len(t.partitions) == 0 {
-		delete(set.topics, t.name)
-		set.memory -= partitionMemory + len(t.name)
+		delete(set.topics, t.Topic)
+		set.memory -= partitionMemory + len(t.Name)
 	}
 }
 

@@ -30,6 +30,7 @@ const maxSessionMemory = 64 << 20
 type fetchSession struct {
 	id       int32 // 0 if there is no session
 	epoch    int32 // of the next request
+	topicIDs bool  // its requests have IDs instead of names
 	reserved int   // bytes that the connection's account has admitted so far
 }
 
@@ -56,6 +57,9 @@ func (s *Session) fetch() {
 	case r.SessionEpoch != f.session.epoch:
 		s.respond(&kmsg.FetchResponse{ErrorCode: wire.InvalidFetchSessionEpoch})
 		return
+	case s.usesTopicIDs() != f.session.topicIDs:
+		s.respond(&kmsg.FetchResponse{ErrorCode: wire.FetchSessionTopicIDError})
+		return
 	}
 	f.begin(r, full)
 	f.applyNamed(r, func() {
@@ -70,7 +74,7 @@ func (f *fetcher) applyNamed(r *wire.FetchRequest, finish func()) {
 	var topic *fetchTopic
 	enter := func(t *wire.FetchTopic) []wire.FetchPartition {
 		if len(t.Partitions) > 0 {
-			topic = f.topic(t.Name)
+			topic = f.topic(t.Topic)
 		}
 		return t.Partitions
 	}
@@ -103,7 +107,7 @@ func (f *fetcher) applyForgotten(r *wire.FetchRequest, finish func()) {
 	}
 	enter := func(t *wire.ForgottenTopic) []int32 { return t.Partitions }
 	walkPartitions(f.s, r.Forgotten, lookupCost, enter, func(t *wire.ForgottenTopic, index *int32, _ int) {
-		if topic := f.topics[t.Name]; topic != nil && topic.partitions[*index] != nil {
+		if topic := f.topics[t.Topic]; topic != nil && topic.partitions[*index] != nil {
 			f.exclude(topic.partitions[*index])
 		}
 	}, finish)
@@ -149,10 +153,10 @@ func (f *fetcher) resolve(p *fetchPartition) {
 	if !p.included {
 		return
 	}
-	if t := p.topic; t.snapshot == nil { // taken first, so that it is stale if q is outdated
-		t.snapshot = f.s.findTopic(t.name)
+	t, q, e := f.s.requestedPartition(p.topic.Topic, p.index, auth.Read)
+	if p.topic.snapshot == nil { // the oldest is kept, because it is stale if any stream is outdated
+		p.topic.snapshot = t
 	}
-	q, e := f.s.partition(p.topic.name, p.index, auth.Read)
 	if q != p.stream || e != nil || p.code != 0 {
 		f.enqueue(p)
 	}
@@ -172,6 +176,7 @@ func (f *fetcher) start(r *wire.FetchRequest) {
 	switch kept := wanted && f.reserve(); {
 	case kept && f.full:
 		session.id, session.epoch = 1+rand.Int32N(math.MaxInt32), 1
+		session.topicIDs = f.s.usesTopicIDs()
 	case kept:
 		session.epoch = session.epoch%math.MaxInt32 + 1
 	case wanted && !f.full:

@@ -16,7 +16,13 @@ const (
 	latest           = -1
 	earliest         = -2
 	highestTimestamp = -3
+	earliestLocal    = -4
+	latestOffloaded  = -5
+	nextToOffload    = -6
 )
+
+// firstWithTimestamp has the version that introduced each of the timestamps of tiered storage.
+var firstWithTimestamp = map[int64]int16{earliestLocal: 8, latestOffloaded: 9, nextToOffload: 11}
 
 // timeSearch is a partition whose offset has to be found on disk.
 type timeSearch struct {
@@ -44,7 +50,11 @@ func (s *Session) listOffsets(r *kmsg.ListOffsetsRequest) {
 			respond()
 			return
 		}
-		s.offload(func() { s.searchTimes(searches) }, respond)
+		limit := maxColdSearchTime
+		if r.TimeoutMillis > 0 {
+			limit = min(limit, time.Duration(r.TimeoutMillis)*time.Millisecond)
+		}
+		s.offload(func() { s.searchTimes(searches, limit) }, respond)
 	})
 }
 
@@ -66,13 +76,30 @@ func (s *Session) listOffset(topic string, p *kmsg.ListOffsetsRequestTopicPartit
 		found.Offset = int64(next)
 	case p.Timestamp == earliest:
 		found.Offset = int64(first)
-	case p.Timestamp < highestTimestamp:
+	case p.Timestamp < nextToOffload || s.request.Version < firstWithTimestamp[p.Timestamp]:
 		found.ErrorCode = wire.UnsupportedVersion
+	case p.Timestamp < highestTimestamp:
+		found.Offset = tieredOffset(q, p.Timestamp)
 	case searches[q].result != nil: // Kafka also refuses a repeated partition
 		found.ErrorCode = wire.InvalidRequest
 	default:
 		searches[q] = timeSearch{p.Timestamp, int64(next), found}
 	}
+}
+
+// tieredOffset returns -1 if there is no such offset. A record counts as tiered once it has left the disk.
+func tieredOffset(q *broker.Queue, timestamp int64) int64 {
+	stream := q.Stream()
+	end := stream.OffloadedEnd()
+	first, _ := stream.Range()
+	offloads := stream.Settings().Offloading(nil).Enabled && stream.OffloadingObstacle() == nil
+	switch {
+	case timestamp == latestOffloaded:
+		return int64(end) - 1
+	case timestamp == nextToOffload && end == 0 && !offloads:
+		return -1
+	}
+	return int64(max(first, end))
 }
 
 // maxColdSearchTime is when a request begins no further search in the bucket, so that its response
@@ -114,7 +141,7 @@ func (p partialSearch) reuse(q *broker.Queue, search timeSearch) bool {
 }
 
 // searchTimes reads from disk. Searches in offloaded streams run in parallel, because they mostly wait.
-func (s *Session) searchTimes(searches map[*broker.Queue]timeSearch) {
+func (s *Session) searchTimes(searches map[*broker.Queue]timeSearch, limit time.Duration) {
 	var running sync.WaitGroup
 	slots := make(chan struct{}, maxColdPartitions)
 	began := time.Now()
@@ -129,7 +156,7 @@ func (s *Session) searchTimes(searches map[*broker.Queue]timeSearch) {
 		slots <- struct{}{}
 		running.Go(func() {
 			defer func() { <-slots }()
-			if time.Since(began) >= maxColdSearchTime {
+			if time.Since(began) >= limit {
 				search.result.ErrorCode = wire.StorageError
 				return
 			}

@@ -12,7 +12,6 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
-	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
 )
 
 const maxTopicName = 249
@@ -95,9 +94,15 @@ func (s *Session) topic(name string, rights ...auth.Right) (*broker.KafkaTopic, 
 // partition is topic for one partition.
 func (s *Session) partition(topic string, index int32, rights ...auth.Right) (*broker.Queue, *wire.Error) {
 	t, e := s.topic(topic, rights...)
-	switch {
-	case e != nil:
+	if e != nil {
 		return nil, e
+	}
+	return s.partitionOf(t, index, rights)
+}
+
+// partitionOf requires that the user has one of the rights on the topic.
+func (s *Session) partitionOf(t *broker.KafkaTopic, index int32, rights []auth.Right) (*broker.Queue, *wire.Error) {
+	switch {
 	case index < 0 || int(index) >= len(t.Partitions):
 		return nil, errNoTopic
 	case t.Foreign(int(index)) && !s.mayUse(t.Streams[index], rights):
@@ -112,16 +117,6 @@ func (s *Session) partition(topic string, index int32, rights ...auth.Right) (*b
 // maySee is partition for a list, which omits a partition without logging a refusal.
 func (s *Session) maySee(t *broker.KafkaTopic, index int) bool {
 	return s.mayUse(t.Name, anyRight) && (!t.Foreign(index) || s.mayUse(t.Streams[index], anyRight))
-}
-
-func topicID(t *broker.KafkaTopic) [16]byte { return kafkagroup.Topic{Name: t.Name, ID: t.ID}.UUID() }
-
-// indexTopics is listTopics for a request that names topics by their IDs.
-func (s *Session) indexTopics(wanted bool, finish func(map[[16]byte]*broker.KafkaTopic)) {
-	s.listTopics(wanted, func(list []*broker.KafkaTopic) {
-		index := map[[16]byte]*broker.KafkaTopic{}
-		walk(s, list, lookupCost, func(t **broker.KafkaTopic) { index[topicID(*t)] = *t }, func() { finish(index) })
-	})
 }
 
 // clusterID has the form of Kafka's, which is a UUID in base64.
@@ -147,25 +142,25 @@ func (s *Session) metadata(r *kmsg.MetadataRequest) {
 		}
 		return *t.Topic
 	}
-	s.indexTopics(slices.ContainsFunc(r.Topics, namedByID), func(byID map[[16]byte]*broker.KafkaTopic) {
-		var found []*broker.KafkaTopic
-		var failures []kmsg.MetadataResponseTopic
-		walk(s, distinct(r.Topics, key), 2*lookupCost, func(wanted *kmsg.MetadataRequestTopic) {
-			done := func(t *broker.KafkaTopic, code int16) {
-				found = append(found, t)
-				if t == nil {
-					failure := kmsg.NewMetadataResponseTopic()
-					failure.ErrorCode, failure.Topic, failure.TopicID = code, wanted.Topic, wanted.TopicID
-					failures = append(failures, failure)
-				}
+	var found []*broker.KafkaTopic
+	var failures []kmsg.MetadataResponseTopic
+	walk(s, distinct(r.Topics, key), 2*lookupCost, func(wanted *kmsg.MetadataRequestTopic) {
+		done := func(t *broker.KafkaTopic, code int16) {
+			found = append(found, t)
+			if t == nil {
+				failure := kmsg.NewMetadataResponseTopic()
+				failure.ErrorCode, failure.Topic, failure.TopicID = code, wanted.Topic, wanted.TopicID
+				failures = append(failures, failure)
 			}
-			if namedByID(*wanted) {
-				done(byID[wanted.TopicID], wire.UnknownTopicID)
-			} else {
-				s.findOrCreateTopic(*wanted.Topic, create, &budget, done)
-			}
-		}, func() { s.describeTopics(found, failures) })
-	})
+		}
+		if namedByID(*wanted) {
+			t, e := s.topicByID(wanted.TopicID, anyRight...)
+			code, _ := e.Fields()
+			done(t, code)
+		} else {
+			s.findOrCreateTopic(*wanted.Topic, create, &budget, done)
+		}
+	}, func() { s.describeTopics(found, failures) })
 }
 
 // describeTopics responds to Metadata. Each nil in topics stands for the next of the failures.
@@ -223,7 +218,7 @@ func (s *Session) findOrCreateTopic(name string, create bool, budget *int, done 
 // describeTopic leaves the leader epoch unknown; see kafka.Batch.Place.
 func describeTopic(t *broker.KafkaTopic, view clusterView) kmsg.MetadataResponseTopic {
 	described := kmsg.NewMetadataResponseTopic()
-	described.Topic, described.TopicID = &t.Name, topicID(t)
+	described.Topic, described.TopicID = &t.Name, t.UUID
 	described.Partitions = make([]kmsg.MetadataResponseTopicPartition, 0, len(t.Partitions))
 	for i, q := range t.Partitions {
 		p := kmsg.MetadataResponseTopicPartition{

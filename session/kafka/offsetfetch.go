@@ -1,6 +1,8 @@
 package kafka
 
 import (
+	"cmp"
+
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
@@ -11,6 +13,12 @@ type (
 	offsetQuery  = kmsg.OffsetFetchRequestGroup
 	offsetResult = kmsg.OffsetFetchResponseGroup
 )
+
+// namedPartition is a partition in a request or a response.
+type namedPartition struct {
+	wire.Topic
+	Index int32
+}
 
 // offsetFetch is an OffsetFetch request in progress. It has the form of version 8, with a list of groups.
 type offsetFetch struct {
@@ -79,10 +87,11 @@ func (f *offsetFetch) run(queries []offsetQuery, finish func()) {
 		s.offload(func() { all = s.groups.Offsets(q.Group) }, func() { walk(s, all, 2*lookupCost, f.addListed, next) })
 		return
 	}
-	seen := map[kafkagroup.Partition]bool{} // repetitions could make the response very large
+	seen := map[namedPartition]bool{} // repetitions could make the response very large
 	enter := func(t *kmsg.OffsetFetchRequestGroupTopic) []int32 { return t.Partitions }
 	walkPartitions(s, q.Topics, 4*lookupCost, enter, func(t *kmsg.OffsetFetchRequestGroupTopic, index *int32, _ int) {
-		if p := (kafkagroup.Partition{Topic: t.Topic, Index: *index}); !seen[p] {
+		p := namedPartition{wire.Topic{Name: t.Topic, ID: t.TopicID}, *index}
+		if !seen[p] {
 			seen[p] = true
 			f.addNamed(q.Group, code, p)
 		}
@@ -91,27 +100,38 @@ func (f *offsetFetch) run(queries []offsetQuery, finish func()) {
 
 // addListed omits an offset that the user may not see.
 func (f *offsetFetch) addListed(o *kafkagroup.Offset) {
-	switch t := f.s.topicOf(o); {
-	case t == nil || !f.s.maySee(t, int(o.Index)):
-	case f.requireStable && o.Unstable:
-		f.add(o.Partition, wire.UnstableOffsetCommit, -1, "")
-	default:
-		f.add(o.Partition, 0, o.Next, o.Metadata)
+	t := f.s.topicOf(o)
+	if t == nil || !f.s.maySee(t, int(o.Index)) {
+		return
+	}
+	p := namedPartition{wire.Topic{Name: t.Name, ID: t.UUID}, o.Index}
+	if f.requireStable && o.Unstable {
+		f.add(p, wire.UnstableOffsetCommit, -1, "")
+	} else {
+		f.add(p, 0, o.Next, o.Metadata)
 	}
 }
 
-func (f *offsetFetch) addNamed(group string, refusal int16, p kafkagroup.Partition) {
+func (f *offsetFetch) addNamed(group string, refusal int16, p namedPartition) {
 	s := f.s
-	o, exists := s.groups.Offset(group, p)
+	if s.usesTopicIDs() {
+		t := s.findTopicByID(p.ID)
+		if t == nil {
+			f.add(p, cmp.Or(refusal, wire.UnknownTopicID), -1, "")
+			return
+		}
+		p.Name = t.Name
+	}
+	o, exists := s.groups.Offset(group, kafkagroup.Partition{Topic: p.Name, Index: p.Index})
 	topic := s.topicOf(&o)
 	switch {
 	case refusal != 0:
 		f.add(p, refusal, -1, "")
-	case !s.mayUse(p.Topic, anyRight):
-		f.add(p, s.unauthorized("topic", p.Topic, anyRight).Code, -1, "")
+	case !s.mayUse(p.Name, anyRight):
+		f.add(p, s.unauthorized("topic", p.Name, anyRight).Code, -1, "")
 	case f.requireStable && o.Unstable:
 		f.add(p, wire.UnstableOffsetCommit, -1, "")
-	case !exists || topic == nil:
+	case !exists || topic == nil || s.usesTopicIDs() && topic.UUID != p.ID:
 		f.add(p, 0, -1, "")
 	case s.maySee(topic, int(p.Index)):
 		f.add(p, 0, o.Next, o.Metadata)
@@ -120,10 +140,10 @@ func (f *offsetFetch) addNamed(group string, refusal int16, p kafkagroup.Partiti
 	}
 }
 
-func (f *offsetFetch) add(p kafkagroup.Partition, code int16, next int64, metadata string) {
+func (f *offsetFetch) add(p namedPartition, code int16, next int64, metadata string) {
 	g := &f.results[len(f.results)-1]
-	if n := len(g.Topics); n == 0 || g.Topics[n-1].Topic != p.Topic {
-		g.Topics = append(g.Topics, kmsg.OffsetFetchResponseGroupTopic{Topic: p.Topic})
+	if n := len(g.Topics); n == 0 || g.Topics[n-1].Topic != p.Name || g.Topics[n-1].TopicID != p.ID {
+		g.Topics = append(g.Topics, kmsg.OffsetFetchResponseGroupTopic{Topic: p.Name, TopicID: p.ID})
 	}
 	t := &g.Topics[len(g.Topics)-1]
 	t.Partitions = append(t.Partitions, kmsg.OffsetFetchResponseGroupTopicPartition{

@@ -7,19 +7,20 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
+	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
 )
 
-// readable returns a partition's stream, unless the request has been refused already.
-func (s *Session) readable(refusal int16, topic string, index int32) (*broker.Queue, int16) {
+// readable returns a partition and its stream, unless the request has been refused already.
+func (s *Session) readable(refusal int16, topic wire.Topic, index int32) (kafkagroup.Partition, *broker.Queue, int16) {
 	if refusal != 0 {
-		return nil, refusal
+		return kafkagroup.Partition{}, nil, refusal
 	}
-	q, e := s.partition(topic, index, auth.Read)
+	t, q, e := s.requestedPartition(topic, index, auth.Read)
 	if e != nil {
-		return nil, e.Code
+		return kafkagroup.Partition{}, nil, e.Code
 	}
-	return q, 0
+	return kafkagroup.Partition{Topic: t.Name, Index: index}, q, 0
 }
 
 // offsetsPerCall bounds the offsets that the coordinator stores or deletes under its lock.
@@ -44,17 +45,16 @@ func (s *Session) commitOffsets(r *kmsg.OffsetCommitRequest) {
 	}
 	enter := func(t *kmsg.OffsetCommitRequestTopic) []kmsg.OffsetCommitRequestTopicPartition {
 		results = make([]kmsg.OffsetCommitResponseTopicPartition, len(t.Partitions))
-		result.Topics = append(result.Topics, kmsg.OffsetCommitResponseTopic{Topic: t.Topic, Partitions: results})
+		result.Topics = append(result.Topics, kmsg.OffsetCommitResponseTopic{Topic: t.Topic, TopicID: t.TopicID, Partitions: results})
 		items += 1 + len(results)
 		return t.Partitions
 	}
 	walkPartitions(s, r.Topics, recordCost, enter, func(t *kmsg.OffsetCommitRequestTopic, p *kmsg.OffsetCommitRequestTopicPartition, i int) {
-		q, code := s.readable(refusal, t.Topic, p.Partition)
+		partition, q, code := s.readable(refusal, wire.Topic{Name: t.Topic, ID: t.TopicID}, p.Partition)
 		results[i].Partition, results[i].ErrorCode = p.Partition, code
 		if code != 0 {
 			return
 		}
-		partition := kafkagroup.Partition{Topic: t.Topic, Index: p.Partition}
 		offsets = append(offsets, kafkagroup.Offset{Partition: partition, Stream: q, Next: p.Offset, Metadata: *cmp.Or(p.Metadata, new(""))})
 		codes = append(codes, &results[i].ErrorCode)
 		if len(offsets) == offsetsPerCall {
@@ -90,7 +90,7 @@ func (s *Session) deleteOffsets(r *kmsg.OffsetDeleteRequest) {
 		return t.Partitions
 	}
 	walkPartitions(s, r.Topics, recordCost, enter, func(t *kmsg.OffsetDeleteRequestTopic, p *kmsg.OffsetDeleteRequestTopicPartition, i int) {
-		_, code := s.readable(0, t.Topic, p.Partition)
+		partition, _, code := s.readable(0, wire.Topic{Name: t.Topic}, p.Partition)
 		results[i].Partition, results[i].ErrorCode = p.Partition, code
 		if code != 0 {
 			return
@@ -98,7 +98,7 @@ func (s *Session) deleteOffsets(r *kmsg.OffsetDeleteRequest) {
 		if len(partitions) == offsetsPerCall {
 			remove()
 		}
-		partitions = append(partitions, kafkagroup.Partition{Topic: t.Topic, Index: p.Partition})
+		partitions = append(partitions, partition)
 		codes = append(codes, &results[i].ErrorCode)
 	}, func() {
 		remove()

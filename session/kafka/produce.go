@@ -39,6 +39,7 @@ type producer struct {
 // batch is one partition of a request.
 type batch struct {
 	wire.Checked
+	topic   *broker.KafkaTopic
 	stream  *broker.Queue
 	codec   int // with which the topic stores it, or -1 for the producer's
 	err     *wire.Error
@@ -117,7 +118,7 @@ func (s *Session) admitBatch(part *wire.ProducePartition) (b batch) {
 		b.err = wire.Errorf(wire.MessageTooLarge, "the record batch of %d bytes exceeds the limit of %d; see --max-message-size",
 			len(part.Records), s.opt.MaxMessageSize)
 	default:
-		b.stream, b.err = s.partition(part.Topic, part.Index, auth.Write)
+		b.topic, b.stream, b.err = s.requestedPartition(part.Topic, part.Index, auth.Write)
 	}
 	if b.err == nil {
 		b.codec = b.stream.Stream().Settings().Batch.Codec
@@ -192,8 +193,8 @@ func (s *Session) finishProduce() {
 		if e := p.batches[i].err; e != nil {
 			failure = e
 		}
-		if len(topics) == 0 || topics[len(topics)-1].Topic != part.Topic {
-			topics = append(topics, kmsg.ProduceResponseTopic{Topic: part.Topic, Partitions: p.partitions[i:i]})
+		if i == 0 || p.request.Partitions[i-1].Topic != part.Topic {
+			topics = append(topics, kmsg.ProduceResponseTopic{Topic: part.Topic.Name, TopicID: part.Topic.ID, Partitions: p.partitions[i:i]})
 		}
 		t := &topics[len(topics)-1]
 		t.Partitions = t.Partitions[:len(t.Partitions)+1]

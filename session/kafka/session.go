@@ -87,7 +87,7 @@ type Session struct {
 	matched  patternMatch
 	searched partialSearch // lent to searchTimes while the reader waits
 
-	limitedVersions bool // the client was told those of beforeKafka4
+	limitedVersions bool // the client was told those before dataformat.Kafka4
 
 	answered  int // see Resume
 	challenge string

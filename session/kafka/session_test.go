@@ -258,7 +258,7 @@ func TestEveryAdvertisedVersionIsAnswered(t *testing.T) {
 	if len(samples()) != len(apis) {
 		t.Errorf("%d samples for %d APIs", len(samples()), len(apis))
 	}
-	for version := range int16(14) {
+	for version := range apis[kmsg.Fetch].max + 2 {
 		play(t, func(s *scene) {
 			for _, r := range samples() {
 				a, c := apis[kmsg.Key(r.Key())], s.dial()

@@ -236,7 +236,7 @@ func TestKafka4WaitsForTheLastNode(t *testing.T) {
 		for _, step := range []struct {
 			format int64
 			want   string
-		}{{dataformat.Kafka4 - 1, "[11 0 35 false]"}, {dataformat.Kafka4, "[12 2 0 true]"}} {
+		}{{dataformat.Kafka4 - 1, "[11 0 35 false]"}, {dataformat.Kafka4, "[12 2 0 true]"}, {dataformat.Kafka44, "[13 3 0 true]"}} {
 			s.format.Store(step.format)
 			versions := c.call(&kmsg.ApiVersionsRequest{Version: 3}).(*kmsg.ApiVersionsResponse)
 			joined := c.call(&kmsg.ConsumerGroupHeartbeatRequest{Group: "g", SubscribedTopicNames: []string{"t"}, RebalanceTimeoutMillis: 1})

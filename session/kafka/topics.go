@@ -110,7 +110,7 @@ func (s *Session) describeCreated(name string, partitions int, view clusterView,
 	created.NumPartitions, created.ReplicationFactor = int32(partitions), int16(len(view.replicas)) // as in Metadata
 	created.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
 	if topic := s.findTopic(name); topic != nil {
-		created.TopicID = topicID(topic)
+		created.TopicID = topic.UUID
 		for _, c := range s.topicConfigs(topic, false) {
 			created.Configs = append(created.Configs, kmsg.CreateTopicsResponseTopicConfig{
 				Name: c.Name, Value: c.Value, ReadOnly: c.ReadOnly, Source: int8(c.Source),
@@ -209,19 +209,16 @@ func (s *Session) deleteTopics(r *kmsg.DeleteTopicsRequest) {
 		r.Topics = append(r.Topics, kmsg.DeleteTopicsRequestTopic{Topic: &name})
 	}
 	topics, repeated := findRepeated(r.Topics, deletedTopic)
-	hasIDs := slices.ContainsFunc(topics, func(t kmsg.DeleteTopicsRequestTopic) bool { return t.Topic == nil })
-	s.indexTopics(hasIDs, func(byID map[[16]byte]*broker.KafkaTopic) {
-		result := &kmsg.DeleteTopicsResponse{Topics: make([]kmsg.DeleteTopicsResponseTopic, 0, len(topics))}
-		walk(s, topics, lookupCost, func(wanted *kmsg.DeleteTopicsRequestTopic) {
-			result.Topics = append(result.Topics, kmsg.DeleteTopicsResponseTopic{Topic: wanted.Topic, TopicID: wanted.TopicID})
-			deleted := &result.Topics[len(result.Topics)-1]
-			if repeated[deletedTopic(*wanted)] {
-				deleted.ErrorCode, deleted.ErrorMessage = errRepeated.Fields()
-				return
-			}
-			s.deleteTopic(deleted, byID[wanted.TopicID])
-		}, func() { s.respondBuilt(len(topics), result, s.conn.AwaitTopology) })
-	})
+	result := &kmsg.DeleteTopicsResponse{Topics: make([]kmsg.DeleteTopicsResponseTopic, 0, len(topics))}
+	walk(s, topics, lookupCost, func(wanted *kmsg.DeleteTopicsRequestTopic) {
+		result.Topics = append(result.Topics, kmsg.DeleteTopicsResponseTopic{Topic: wanted.Topic, TopicID: wanted.TopicID})
+		deleted := &result.Topics[len(result.Topics)-1]
+		if repeated[deletedTopic(*wanted)] {
+			deleted.ErrorCode, deleted.ErrorMessage = errRepeated.Fields()
+			return
+		}
+		s.deleteTopic(deleted)
+	}, func() { s.respondBuilt(len(topics), result, s.conn.AwaitTopology) })
 }
 
 // deletedTopic returns the name or the ID. No valid name starts with the prefix of an ID.
@@ -232,21 +229,20 @@ func deletedTopic(t kmsg.DeleteTopicsRequestTopic) string {
 	return *t.Topic
 }
 
-var errNoTopicID = wire.Errorf(wire.UnknownTopicID, "no topic has this ID")
-
-// deleteTopic completes a result that has the requested name or ID. t is the topic with that ID, or nil.
-func (s *Session) deleteTopic(result *kmsg.DeleteTopicsResponseTopic, t *broker.KafkaTopic) {
+// deleteTopic completes a result that has the requested name or ID.
+func (s *Session) deleteTopic(result *kmsg.DeleteTopicsResponseTopic) {
 	done := func(e *wire.Error) { result.ErrorCode, result.ErrorMessage = e.Fields() }
-	e := errNoTopicID
+	var t *broker.KafkaTopic
+	var e *wire.Error
 	if result.Topic != nil {
 		t, e = s.topic(*result.Topic, auth.Configure)
-	} else if t != nil { // the index by ID may be older than a deletion, and the name may be in use again
-		t = s.findTopic(t.Name)
+	} else {
+		t, e = s.topicByID(result.TopicID, anyRight...) // the plan checks the right to delete
 	}
-	if t == nil || result.Topic == nil && topicID(t) != result.TopicID {
+	if e != nil {
 		done(e)
 		return
 	}
-	result.Topic, result.TopicID = &t.Name, topicID(t)
+	result.Topic, result.TopicID = &t.Name, t.UUID
 	s.changeTopic(s.conn.PlanDeleteKafkaTopic(t), done)
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -197,7 +196,7 @@ func (s *Session) commitOffsetsInTransaction(r *kmsg.TxnOffsetCommitRequest) {
 	var offsets []kafkagroup.Offset
 	enter := func(t *kmsg.TxnOffsetCommitRequestTopic) []kmsg.TxnOffsetCommitRequestTopicPartition {
 		results = make([]kmsg.TxnOffsetCommitResponseTopicPartition, len(t.Partitions))
-		result.Topics = append(result.Topics, kmsg.TxnOffsetCommitResponseTopic{Topic: t.Topic, Partitions: results})
+		result.Topics = append(result.Topics, kmsg.TxnOffsetCommitResponseTopic{Topic: t.Topic, TopicID: t.TopicID, Partitions: results})
 		items += len(results)
 		return t.Partitions
 	}
@@ -211,10 +210,9 @@ func (s *Session) commitOffsetsInTransaction(r *kmsg.TxnOffsetCommitRequest) {
 	}
 	denied, _ := refusal.Fields()
 	walkPartitions(s, r.Topics, 2*lookupCost, enter, func(t *kmsg.TxnOffsetCommitRequestTopic, p *kmsg.TxnOffsetCommitRequestTopicPartition, i int) {
-		q, code := s.readable(denied, t.Topic, p.Partition)
+		partition, q, code := s.readable(denied, wire.Topic{Name: t.Topic, ID: t.TopicID}, p.Partition)
 		results[i].Partition, results[i].ErrorCode = p.Partition, code
 		if code == 0 {
-			partition := kafkagroup.Partition{Topic: t.Topic, Index: p.Partition}
 			offsets = append(offsets, kafkagroup.Offset{Partition: partition, Stream: q, Next: p.Offset, Metadata: *cmp.Or(p.Metadata, new(""))})
 		}
 	}, func() {
@@ -273,7 +271,7 @@ func (s *Session) addUnadded() {
 	for i, part := range p.request.Partitions {
 		if b := &p.batches[i]; b.unadded && b.err == nil && b.Transactional() {
 			producer.ID, producer.Epoch, _ = b.Producer() // each batch is checked again when it is appended
-			partitions[b.stream] = kafkagroup.Partition{Topic: strings.Clone(part.Topic), Index: part.Index}
+			partitions[b.stream] = kafkagroup.Partition{Topic: b.topic.Name, Index: part.Index}
 			adding = append(adding, b)
 		}
 	}

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"regexp"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -28,7 +29,7 @@ func (s *Session) listTransactions(r *kmsg.ListTransactionsRequest) {
 	var all []kafkagroup.Transaction
 	states, producers := map[string]bool{}, map[int64]bool{}
 	s.offload(func() {
-		all = s.groups.Transactions(false)
+		all, result.ErrorCode = matchTransactions(s.groups.Transactions(false), r.TransactionalIDPattern)
 		for _, state := range distinct(r.StateFilters, itself) {
 			states[state] = true
 			if !slices.Contains(transactionStates, state) {
@@ -52,6 +53,22 @@ func (s *Session) listTransactions(r *kmsg.ListTransactionsRequest) {
 			}
 		}, func() { s.respondBuilt(len(result.TransactionStates), result, s.awaitOffsets) })
 	})
+}
+
+// matchTransactions keeps the transactions whose whole ID matches the pattern, if there is one.
+func matchTransactions(all []kafkagroup.Transaction, pattern *string) (_ []kafkagroup.Transaction, code int16) {
+	if pattern == nil || *pattern == "" {
+		return all, 0
+	}
+	if len(*pattern) > maxPattern {
+		return nil, wire.InvalidRegularExpression
+	}
+	compiled, err := regexp.Compile(*pattern)
+	if err != nil {
+		return nil, wire.InvalidRegularExpression
+	}
+	compiled.Longest()
+	return slices.DeleteFunc(all, func(t kafkagroup.Transaction) bool { return compiled.FindString(t.ID) != t.ID }), 0
 }
 
 func (s *Session) describeTransactions(r *kmsg.DescribeTransactionsRequest) {

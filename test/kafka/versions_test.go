@@ -17,7 +17,7 @@ func TestFirstConnectionNegotiatesTransactionVersion2(t *testing.T) {
 	defer client.Close()
 	request := &kmsg.TxnOffsetCommitRequest{TransactionalID: "id", Group: "group"}
 	response := must.Get(client.SeedBrokers()[0].Request(t.Context(), request))(t)
-	if got := response.GetVersion(); got != 5 {
-		t.Errorf("TxnOffsetCommit has version %d, want 5", got)
+	if got := response.GetVersion(); got != 6 {
+		t.Errorf("TxnOffsetCommit has version %d, want 6", got)
 	}
 }

@@ -1,11 +1,14 @@
 package topics
 
 import (
+	"encoding/binary"
 	"maps"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
+
+	"github.com/cespare/xxhash/v2"
 )
 
 // catalog lets clients find topics without the owner's lock. All clients share one snapshot per
@@ -13,16 +16,26 @@ import (
 type catalog[S any] struct {
 	mu     sync.RWMutex        // a leaf; writers also hold the owner's lock, at least for reading
 	byName map[string]entry[S] // every topic
+	byUUID map[[16]byte]string // its name
 
 	version   atomic.Uint64 // counts the snapshots that became stale
 	changes   atomic.Uint64
 	deletions atomic.Uint64 // counts deleted streams
 }
 
-// entry is zero until the snapshot is built.
 type entry[S any] struct {
+	uuid [16]byte
+
+	// Both are nil until the snapshot is built.
 	snapshot *S
 	stale    *atomic.Bool
+}
+
+// UUID returns the ID that clients see. Def.ID alone is not unique, because topics can share a stream.
+func UUID(name string, id uint64) (uuid [16]byte) {
+	binary.BigEndian.PutUint64(uuid[:], xxhash.Sum64String(name)>>1) // tools reject a leading hyphen
+	binary.BigEndian.PutUint64(uuid[8:], id)
+	return uuid
 }
 
 // topicChanged follows every change that can create, alter or remove the topic with this name.
@@ -30,16 +43,21 @@ func (t *Table[S]) topicChanged(name string) {
 	c := &t.catalog
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if old := c.byName[name]; old.snapshot != nil {
+	old := c.byName[name]
+	if old.snapshot != nil {
 		old.stale.Store(true)
 		c.version.Add(1)
 	}
 	c.changes.Add(1)
-	if t.Topic(name) == nil {
+	delete(c.byUUID, old.uuid)
+	d := t.Topic(name)
+	if d == nil {
 		delete(c.byName, name)
-	} else {
-		c.byName[name] = entry[S]{}
+		return
 	}
+	uuid := UUID(name, d.ID)
+	c.byName[name] = entry[S]{uuid: uuid}
+	c.byUUID[uuid] = name
 }
 
 // partitionChanged follows a change of a stream, or of the topics that have it.
@@ -83,6 +101,13 @@ func (t *Table[S]) Names() []string {
 	t.catalog.mu.RUnlock()
 	slices.Sort(names)
 	return names
+}
+
+// NameOf returns the name of the topic with a UUID, or "".
+func (t *Table[S]) NameOf(uuid [16]byte) string {
+	t.catalog.mu.RLock()
+	defer t.catalog.mu.RUnlock()
+	return t.catalog.byUUID[uuid]
 }
 
 // Version changes after a snapshot has become stale.

@@ -60,6 +60,7 @@ type Table[S any] struct {
 func New[S any](vhost string, queues Queues[S], memory *atomic.Int64) *Table[S] {
 	t := &Table[S]{vhost: vhost, queues: queues, memory: memory, lists: map[string]*Def{}, partitionOf: map[string][]*Def{}}
 	t.catalog.byName = map[string]entry[S]{}
+	t.catalog.byUUID = map[[16]byte]string{}
 	return t
 }
 

@@ -59,6 +59,7 @@ const (
 	DuplicateResource           = 92
 	UnacceptableCredential      = 93
 	UnknownTopicID              = 100
+	FetchSessionTopicIDError    = 106
 	FencedMemberEpoch           = 110
 	UnreleasedInstanceID        = 111
 	UnsupportedAssignor         = 112

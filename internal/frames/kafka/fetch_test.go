@@ -9,6 +9,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+const lastFetch = 18
+
 // Any input is safe to parse, and what kmsg decodes from it and encodes again has the same fields.
 func FuzzFetchRequest(f *testing.F) {
 	partition := kmsg.FetchRequestTopicPartition{
@@ -17,10 +19,10 @@ func FuzzFetchRequest(f *testing.F) {
 	partition.UnknownTags.Set(9, []byte("tag"))
 	sample := kmsg.FetchRequest{
 		ClusterID: new("c"), MaxWaitMillis: 7, MinBytes: 8, MaxBytes: 9, SessionID: 10, SessionEpoch: 11, Rack: "r",
-		Topics:          []kmsg.FetchRequestTopic{{Topic: "a", Partitions: []kmsg.FetchRequestTopicPartition{partition, {}}}, {Topic: "b"}},
-		ForgottenTopics: []kmsg.FetchRequestForgottenTopic{{Topic: "c", Partitions: []int32{12, 13}}},
+		Topics:          []kmsg.FetchRequestTopic{{Topic: "a", Partitions: []kmsg.FetchRequestTopicPartition{partition, {}}}, {Topic: "b", TopicID: [16]byte{1, 15: 2}}},
+		ForgottenTopics: []kmsg.FetchRequestForgottenTopic{{Topic: "c", TopicID: [16]byte{3, 15: 4}, Partitions: []int32{12, 13}}},
 	}
-	const versions = fetchFlexible - 4 + 1
+	const versions = lastFetch - 4 + 1
 	for n := range uint8(versions) {
 		sample.Version = 4 + int16(n)
 		f.Add(sample.AppendTo(nil), n)
@@ -44,10 +46,10 @@ func FuzzFetchRequest(f *testing.F) {
 			for _, p := range topic.Partitions {
 				list = append(list, FetchPartition{p.Partition, p.PartitionMaxBytes, p.FetchOffset})
 			}
-			want.Topics = append(want.Topics, FetchTopic{topic.Topic, list})
+			want.Topics = append(want.Topics, FetchTopic{Topic{topic.Topic, topic.TopicID}, list})
 		}
 		for _, topic := range theirs.ForgottenTopics {
-			want.Forgotten = append(want.Forgotten, ForgottenTopic{topic.Topic, topic.Partitions})
+			want.Forgotten = append(want.Forgotten, ForgottenTopic{Topic{topic.Topic, topic.TopicID}, topic.Partitions})
 		}
 		body = theirs.AppendTo(nil)
 		if !parse(body) || fmt.Sprint(ours) != fmt.Sprint(want) {
@@ -68,10 +70,16 @@ func FuzzFetchResponse(f *testing.F) {
 		ours := FetchResponse{CorrelationID: int32(n >> 8), ErrorCode: int16(n), SessionID: int32(n >> 16)}
 		theirs := kmsg.FetchResponse{ErrorCode: ours.ErrorCode, SessionID: ours.SessionID}
 		var records [][]byte
+		var current *Topic
 		for ; len(shape) >= 3 && len(records) < 300; shape = shape[3:] {
 			k, size := int64(shape[1]), int(shape[2])
+			named := Topic{strings.Repeat("t", int(shape[0])), [16]byte{1, 15: shape[0]}}
+			if current == nil || *current != named {
+				current = &named
+				theirs.Topics = append(theirs.Topics, kmsg.FetchResponseTopic{Topic: named.Name, TopicID: named.ID})
+			}
 			p := FetchedPartition{
-				Topic: strings.Repeat("t", int(shape[0])), Index: int32(n * k), ErrorCode: int16(k - 1),
+				Topic: current, Index: int32(n * k), ErrorCode: int16(k - 1),
 				HighWatermark: n + k, LastStable: n, LogStart: n - k, RecordBytes: size * size,
 			}
 			q := kmsg.NewFetchResponseTopicPartition()
@@ -84,13 +92,10 @@ func FuzzFetchResponse(f *testing.F) {
 			q.HighWatermark, q.LastStableOffset = p.HighWatermark, p.LastStable
 			q.RecordBatches = bytes.Repeat(shape[1:2], p.RecordBytes)
 			records = append(records, q.RecordBatches)
-			if len(theirs.Topics) == 0 || theirs.Topics[len(theirs.Topics)-1].Topic != p.Topic {
-				theirs.Topics = append(theirs.Topics, kmsg.FetchResponseTopic{Topic: p.Topic})
-			}
 			topic := &theirs.Topics[len(theirs.Topics)-1]
 			topic.Partitions = append(topic.Partitions, q)
 		}
-		for version := int16(4); version <= fetchFlexible; version++ {
+		for version := int16(4); version <= lastFetch; version++ {
 			ours.Version, theirs.Version = version, version
 			want := be.AppendUint32(make([]byte, 4), uint32(ours.CorrelationID))
 			if theirs.IsFlexible() {

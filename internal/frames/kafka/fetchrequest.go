@@ -1,15 +1,18 @@
 package kafka
 
-// The versions of Fetch that add fields.
+import "strings"
+
+// The versions of Fetch that add or remove fields.
 const (
-	fetchWithLogStart    = 5
-	fetchWithSessions    = 7
-	fetchWithLeaderEpoch = 9
-	fetchWithReplica     = 11
-	fetchFlexible        = 12
+	fetchWithLogStart     = 5
+	fetchWithSessions     = 7
+	fetchWithLeaderEpoch  = 9
+	fetchWithReplica      = 11
+	fetchFlexible         = 12
+	fetchWithoutReplicaID = 15
 )
 
-// FetchRequest is a request of the versions 4 to 12, without the fields that concern replicas.
+// FetchRequest is a request of the versions 4 to 18, without the fields that concern replicas.
 // A client without a fetch session repeats all its partitions in each. It does not alias the input.
 type FetchRequest struct {
 	MaxWaitMillis      int32
@@ -23,7 +26,7 @@ type FetchRequest struct {
 
 // FetchTopic has the partitions of a topic that a request adds or updates.
 type FetchTopic struct {
-	Name       string
+	Topic
 	Partitions []FetchPartition
 }
 
@@ -35,7 +38,7 @@ type FetchPartition struct {
 
 // ForgottenTopic has the partitions of a topic that leave a fetch session.
 type ForgottenTopic struct {
-	Name       string
+	Topic
 	Partitions []int32
 }
 
@@ -43,7 +46,9 @@ type ForgottenTopic struct {
 func (f *FetchRequest) Parse(r *Request) bool {
 	d := decoder{rest: r.rest, flexible: r.Version >= fetchFlexible}
 	d.skipTags()
-	d.int32() // the replica
+	if r.Version < fetchWithoutReplicaID {
+		d.int32()
+	}
 	*f = FetchRequest{MaxWaitMillis: d.int32(), MinBytes: d.int32(), MaxBytes: d.int32(), SessionEpoch: -1}
 	isolation := d.take(1)
 	f.ReadCommitted = isolation != nil && isolation[0] != 0
@@ -51,17 +56,23 @@ func (f *FetchRequest) Parse(r *Request) bool {
 		f.SessionID, f.SessionEpoch = d.int32(), d.int32()
 	}
 	for n := d.length(); n > 0 && !d.malformed; n-- {
-		f.Topics = append(f.Topics, FetchTopic{string(d.text()), d.fetchPartitions(r.Version)})
+		f.Topics = append(f.Topics, FetchTopic{d.copiedTopic(r.Version), d.fetchPartitions(r.Version)})
 		d.skipTags()
 	}
 	if r.Version >= fetchWithSessions {
-		f.Forgotten = d.forgottenTopics()
+		f.Forgotten = d.forgottenTopics(r.Version)
 	}
 	if r.Version >= fetchWithReplica {
 		d.text() // the rack
 	}
 	d.skipTags()
 	return !d.malformed
+}
+
+func (d *decoder) copiedTopic(version int16) Topic {
+	t := d.topic(version)
+	t.Name = strings.Clone(t.Name)
+	return t
 }
 
 func (d *decoder) fetchPartitions(version int16) []FetchPartition {
@@ -92,9 +103,9 @@ func (d *decoder) fetchPartitions(version int16) []FetchPartition {
 	return list
 }
 
-func (d *decoder) forgottenTopics() (list []ForgottenTopic) {
+func (d *decoder) forgottenTopics(version int16) (list []ForgottenTopic) {
 	for topics := d.length(); topics > 0 && !d.malformed; topics-- {
-		t := ForgottenTopic{Name: string(d.text())}
+		t := ForgottenTopic{Topic: d.copiedTopic(version)}
 		for n := d.length(); n > 0 && !d.malformed; n-- {
 			t.Partitions = append(t.Partitions, d.int32())
 		}

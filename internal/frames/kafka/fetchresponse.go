@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 )
 
-// FetchResponse is a response of the versions 4 to 12. It is encoded without its records, so that
+// FetchResponse is a response of the versions 4 to 18. It is encoded without its records, so that
 // those can be sent from the buffers into which they were read.
 type FetchResponse struct {
 	Version       int16
@@ -17,7 +17,7 @@ type FetchResponse struct {
 
 // FetchedPartition is one partition of a FetchResponse.
 type FetchedPartition struct {
-	Topic         string
+	Topic         *Topic // the same pointer for all partitions of a topic
 	Index         int32
 	ErrorCode     int16
 	HighWatermark int64
@@ -36,7 +36,7 @@ func (r *FetchResponse) MaxSize() int {
 	const perItem = 48 // the header, or the other fields of a topic or a partition
 	size := perItem * (1 + len(r.Partitions))
 	for rest := r.Partitions; len(rest) > 0; rest = rest[sameTopic(rest):] {
-		size += perItem + len(rest[0].Topic)
+		size += perItem + len(rest[0].Topic.Name)
 	}
 	for i := range r.Partitions {
 		const perAborted = 17
@@ -72,7 +72,7 @@ func (r *FetchResponse) AppendTo(dst []byte) []byte {
 	e.length(topics)
 	for rest := r.Partitions; len(rest) > 0; {
 		n := sameTopic(rest)
-		e.text(rest[0].Topic)
+		e.topic(rest[0].Topic, r.Version)
 		e.length(n)
 		for i := range n {
 			rest[i].encode(&e, r.Version)
@@ -134,6 +134,14 @@ func (e *encoder) text(s string) {
 		e.int16(int16(len(s)))
 	}
 	e.b = append(e.b, s...)
+}
+
+func (e *encoder) topic(t *Topic, version int16) {
+	if version < FirstWithTopicIDs {
+		e.text(t.Name)
+	} else {
+		e.b = append(e.b, t.ID[:]...)
+	}
 }
 
 func (e *encoder) noTags() {

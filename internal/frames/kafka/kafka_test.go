@@ -164,7 +164,7 @@ func FuzzCheck(f *testing.F) {
 }
 
 func produceFrame(version int16, partitions int) []byte {
-	topic := kmsg.ProduceRequestTopic{Topic: "t", Partitions: make([]kmsg.ProduceRequestTopicPartition, partitions)}
+	topic := kmsg.ProduceRequestTopic{Topic: "t", TopicID: [16]byte{1, 15: 2}, Partitions: make([]kmsg.ProduceRequestTopicPartition, partitions)}
 	topic.Partitions[0] = kmsg.ProduceRequestTopicPartition{Partition: 3, Records: []byte("records")}
 	topic.UnknownTags.Set(9, []byte("tag"))
 	return kafkatest.Request(&kmsg.ProduceRequest{Version: version, Acks: -1, Topics: []kmsg.ProduceRequestTopic{topic, topic}})[4:]
@@ -181,7 +181,7 @@ func TestProduceLimit(t *testing.T) {
 
 // Whatever both parsers accept must mean the same, and every request that kmsg encodes is accepted.
 func FuzzProduce(f *testing.F) {
-	for version := range int16(12) {
+	for version := range int16(FirstWithTopicIDs + 1) {
 		f.Add(produceFrame(version, 2))
 	}
 	f.Fuzz(func(t *testing.T, frame []byte) {
@@ -190,7 +190,7 @@ func FuzzProduce(f *testing.F) {
 		accepted := ours.Parse(&r)
 		theirs := kmsg.ProduceRequest{Version: r.Version}
 		body, hasBody := r.Body(theirs.IsFlexible())
-		if !ok || !hasBody || r.Version < 0 || r.Version > 12 || theirs.ReadFrom(body) != nil {
+		if !ok || !hasBody || r.Version < 0 || r.Version > FirstWithTopicIDs || theirs.ReadFrom(body) != nil {
 			return
 		}
 		if !accepted {
@@ -200,7 +200,7 @@ func FuzzProduce(f *testing.F) {
 		var want []ProducePartition
 		for _, topic := range theirs.Topics {
 			for _, p := range topic.Partitions {
-				want = append(want, ProducePartition{topic.Topic, p.Partition, p.Records})
+				want = append(want, ProducePartition{Topic{topic.Topic, topic.TopicID}, p.Partition, p.Records})
 			}
 		}
 		if len(want)+len(theirs.Topics) <= MaxProduceItems && (!accepted || ours.Acks != theirs.Acks || fmt.Sprint(ours.Partitions) != fmt.Sprint(want)) {

@@ -81,6 +81,24 @@ func (d *decoder) text() []byte {
 	return d.take(int64(d.int16()))
 }
 
+// FirstWithTopicIDs is the version from which Produce and Fetch have IDs instead of names.
+const FirstWithTopicIDs = 13
+
+// Topic has either the name or the ID of a topic, depending on the version of the request.
+type Topic struct {
+	Name string
+	ID   [16]byte
+}
+
+// topic returns a name that aliases the input.
+func (d *decoder) topic(version int16) (t Topic) {
+	if version < FirstWithTopicIDs {
+		return Topic{Name: borrowed(d.text())}
+	}
+	copy(t.ID[:], d.take(int64(len(t.ID))))
+	return t
+}
+
 func (d *decoder) skipTags() {
 	if !d.flexible {
 		return
@@ -124,7 +142,7 @@ func (r *Request) Body(flexible bool) (body []byte, ok bool) {
 // MaxProduceItems limits the topics and partitions of one Produce request together.
 const MaxProduceItems = 1 << 16
 
-// Produce is a Produce request up to version 12. Its strings and records alias the input.
+// Produce is a Produce request up to version 13. Its strings and records alias the input.
 type Produce struct {
 	TransactionalID string
 	Acks            int16
@@ -133,7 +151,7 @@ type Produce struct {
 
 // ProducePartition has the records for one partition.
 type ProducePartition struct {
-	Topic   string
+	Topic   Topic
 	Index   int32
 	Records []byte
 }
@@ -153,7 +171,7 @@ func (p *Produce) Parse(r *Request) bool {
 	topics := d.length()
 	items := topics
 	for ; topics > 0 && !d.malformed; topics-- {
-		topic, partitions := borrowed(d.text()), d.length()
+		topic, partitions := d.topic(r.Version), d.length()
 		items += max(partitions, 0)
 		if items > MaxProduceItems {
 			return false

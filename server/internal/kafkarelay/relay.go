@@ -59,8 +59,8 @@ func (s *Session) describe() forwarded.Origin {
 }
 
 // answer responds to what it can while there is no leader.
-func (s *Session) answer() {
-	output := s.transcript.answer()
+func (s *Session) answer(format int) {
+	output := s.transcript.answer(format)
 	if len(output) == 0 {
 		return
 	}

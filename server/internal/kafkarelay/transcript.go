@@ -180,14 +180,14 @@ func (t *transcript) replay() (input []byte, ok bool) {
 
 // answer returns the responses that need no leader. Metadata gets the response that the same request
 // had last, so it reveals nothing new. It may be outdated, as that of any Kafka broker may.
-func (t *transcript) answer() (output []byte) {
+func (t *transcript) answer(format int) (output []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for len(t.open) > 0 {
 		var response []byte
 		switch r := t.open[0]; {
 		case kmsg.Key(r.Key) == kmsg.ApiVersions:
-			response = kafka.VersionsResponse(r.Version, r.CorrelationID)
+			response = kafka.VersionsResponseFor(format, r.Version, r.CorrelationID)
 		case r.equals(t.metadata):
 			response = t.metadataResponse
 			binary.BigEndian.PutUint32(response[sizeBytes:], uint32(r.CorrelationID))

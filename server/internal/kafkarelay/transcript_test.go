@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/forwarded"
 	"github.com/firemq/firemq/internal/leak"
 	"github.com/firemq/firemq/session/kafka"
@@ -76,8 +77,8 @@ func TestAnswersWithoutALeader(t *testing.T) {
 	s.fromLeader(reply(4, []byte("brokers")))
 	other := encode(9, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("other")}}})
 	s.fromClient(slices.Concat(versions, encode(8, &kmsg.MetadataRequest{}), other, metadata))
-	want := slices.Concat(kafka.VersionsResponse(0, 1), reply(8, []byte("brokers")))
-	if got := s.answer(); !bytes.Equal(got, want) || s.resumption().Answered != 2 {
+	want := slices.Concat(kafka.VersionsResponseFor(dataformat.Kafka44, 0, 1), reply(8, []byte("brokers")))
+	if got := s.answer(dataformat.Kafka44); !bytes.Equal(got, want) || s.resumption().Answered != 2 {
 		t.Errorf("got %x and %+v", got, s.resumption())
 	}
 }
@@ -89,7 +90,7 @@ func FuzzTranscript(f *testing.F) {
 		var s transcript
 		s.fromClient(sent)
 		s.fromLeader(received)
-		s.answer()
+		s.answer(dataformat.Kafka44)
 		if input, _ := s.replay(); len(input) > len(sent) {
 			t.Errorf("%d bytes are repeated of %d", len(input), len(sent))
 		}

@@ -2,12 +2,12 @@ package kafkagroup
 
 import (
 	"cmp"
-	"encoding/binary"
 	"encoding/json"
 	"slices"
 
-	"github.com/cespare/xxhash/v2"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/firemq/firemq/broker"
 )
 
 // Topic is one incarnation of a topic.
@@ -17,11 +17,7 @@ type Topic struct {
 }
 
 // UUID returns the ID that clients see. It changes when a topic is deleted and created again.
-func (t Topic) UUID() (id [16]byte) {
-	binary.BigEndian.PutUint64(id[:], xxhash.Sum64String(t.Name)>>1) // tools reject a leading hyphen
-	binary.BigEndian.PutUint64(id[8:], t.ID)
-	return id
-}
+func (t Topic) UUID() [16]byte { return broker.KafkaTopicUUID(t.Name, t.ID) }
 
 type topicPartition struct {
 	Topic
