@@ -220,6 +220,7 @@ func (s *Session) storeBatch(index int32, b *batch) (r kmsg.ProduceResponseTopic
 	if b.err == nil {
 		var offset uint64
 		if b.Transactional() {
+			b.OwnEpoch = s.request.Version >= firstProduceOfVersion2
 			offset, b.err = s.groups.Produce(s.producer.request.TransactionalID, s.ch, b.stream, &b.Checked)
 		} else {
 			offset, b.err = s.ch.Produce(b.stream, &b.Checked)

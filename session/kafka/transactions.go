@@ -22,6 +22,9 @@ import (
 // the event loop.
 const maxInlineTransaction = 128
 
+// firstProduceOfVersion2 is the version of Produce from which a client uses transaction version 2.
+const firstProduceOfVersion2 = 12
+
 func (s *Session) checkTransactionalID(id string, rights ...auth.Right) *wire.Error {
 	if id != "" { // the coordinator refuses an empty ID with Kafka's code
 		if e := unusableTransactionalID(id); e != nil {
@@ -243,9 +246,8 @@ func (s *Session) endTransaction(r *kmsg.EndTxnRequest) {
 // findUnadded marks the batches of a Produce request that add their partition to its transaction, as
 // they do in transaction version 2. It returns the size that the transaction then has, or 0 for none.
 func (s *Session) findUnadded() (size int) {
-	const firstImplicit = 12
 	p := &s.producer
-	if s.request.Version < firstImplicit || p.request.TransactionalID == "" {
+	if s.request.Version < firstProduceOfVersion2 || p.request.TransactionalID == "" {
 		return 0
 	}
 	t, _ := s.groups.Transaction(p.request.TransactionalID)

@@ -154,6 +154,9 @@ func (l *Log) AppendKafka(b *kafka.Checked, now int64) (offset uint64, duplicate
 		}
 		return original.offset, true, nil
 	}
+	if e := l.checkTransaction(b); e != nil {
+		return 0, false, e
+	}
 	l.followClock(now)
 	begins := l.beginsTransaction(b.Batch)
 	if begins {

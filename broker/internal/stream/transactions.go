@@ -122,6 +122,19 @@ func (t *transactions) appendAborted(dst []byte) []byte {
 	return dst
 }
 
+// checkTransaction refuses a new batch that contradicts its producer's transaction. l.mu is held.
+func (l *Log) checkTransaction(b *kafka.Checked) *kafka.Error {
+	producer, _, sequence := b.Producer()
+	_, open := l.transactions.open[producer]
+	switch {
+	case open && !b.Transactional():
+		return kafka.Errorf(kafka.InvalidTransactionState, "producer %d sent a batch outside its open transaction; end the transaction first", producer)
+	case !open && b.OwnEpoch && sequence != 0 && l.producers[producer] == nil: // it has overtaken the first batch
+		return kafka.Errorf(kafka.OutOfOrderSequenceNumber, "producer %d sent sequence number %d instead of 0", producer, sequence)
+	}
+	return nil
+}
+
 // beginsTransaction requires l.mu, like openTransaction.
 func (l *Log) beginsTransaction(b kafka.Batch) bool {
 	if !b.Transactional() {

@@ -17,6 +17,7 @@ func (s *Stream) Produce(b *kafka.Checked, now int64) (offset uint64, duplicate 
 	if e := s.applyBatchRules(b, now); e != nil {
 		return 0, false, e
 	}
+	b.CorrectHeader()
 	return s.Log.AppendKafka(b, now)
 }
 

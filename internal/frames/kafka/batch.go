@@ -91,6 +91,10 @@ type Checked struct {
 	AppendTime int64 // for the response: the time that the broker has given the records, or -1
 	largest    int   // bytes of one record with its length field
 	Keyless    bool  // one of its records has a null key
+
+	// OwnEpoch is set by the caller if each transaction of the producer has a new epoch, so that its
+	// sequence numbers start at 0.
+	OwnEpoch bool
 }
 
 // Check validates what a producer sent for one partition, including every record. For a compressed

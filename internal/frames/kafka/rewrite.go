@@ -6,7 +6,7 @@ import (
 	"sync"
 )
 
-// This file has the changes that a topic's settings make to a producer's batch.
+// This file has the changes that the broker makes to a producer's batch.
 
 // Codec returns the number of the batch's compression type, which is 0 for none.
 func (b Batch) Codec() int { return int(b.attributes() & compressionMask) }
@@ -18,6 +18,15 @@ func (c *Checked) Stamp(now int64) {
 	be.PutUint64(b[atMaxTimestamp:], uint64(now))
 	be.PutUint32(b[atCRC:], crc32.Checksum(b[atAttributes:], castagnoli))
 	c.Oldest, c.Newest = now, now
+}
+
+// CorrectHeader gives the header the highest timestamp of the records, in place.
+func (c *Checked) CorrectHeader() {
+	b := c.Batch
+	if int64(be.Uint64(b[atMaxTimestamp:])) != c.Newest {
+		be.PutUint64(b[atMaxTimestamp:], uint64(c.Newest))
+		be.PutUint32(b[atCRC:], crc32.Checksum(b[atAttributes:], castagnoli))
+	}
 }
 
 // LargestRecord returns the uncompressed size of the largest record, without its length field.
