@@ -32,7 +32,7 @@ func postLogin(r *request) error {
 	if f != nil {
 		return f
 	}
-	if !opensAPI(u) {
+	if !u.MayManage() {
 		return notAuthorised("Not management user")
 	}
 	r.Response.Header.Set("Set-Cookie", "auth="+base64.StdEncoding.EncodeToString([]byte(name+":"+password))+"; HttpOnly; SameSite=Strict; Path=/")

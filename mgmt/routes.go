@@ -33,7 +33,6 @@ const (
 
 // The tags that open the API.
 const (
-	tagManagement    = "management"
 	tagPolicymaker   = "policymaker"
 	tagMonitoring    = "monitoring"
 	tagAdministrator = "administrator"
@@ -393,7 +392,7 @@ func (r *request) authorise(need level) error {
 	if u.HasTag(auth.KafkaOnlyTag) {
 		return notAuthorised("Not management user").because("the tag kafka-only allows only the Kafka protocol")
 	}
-	if !opensAPI(u) {
+	if !u.MayManage() {
 		return notAuthorised("Not management user")
 	}
 	admin := u.HasTag(tagAdministrator)
@@ -428,12 +427,6 @@ func (r *request) authorise(need level) error {
 		}
 	}
 	return nil
-}
-
-func opensAPI(u *auth.User) bool {
-	return !u.HasTag(auth.KafkaOnlyTag) && slices.ContainsFunc(u.Tags, func(t string) bool {
-		return t == tagManagement || t == tagPolicymaker || t == tagMonitoring || t == tagAdministrator
-	})
 }
 
 // opens says whether the user may open the vhost.

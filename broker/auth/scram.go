@@ -188,7 +188,7 @@ func (s *Store) ReuseSCRAM(u *User, password string) bool {
 // Errors of PutCredentials and DeleteCredentials.
 var (
 	ErrNoCredential = errors.New("the user has no such SCRAM credential")
-	ErrNeedsHash    = errors.New("the user has tags, and the management API does not accept SCRAM")
+	ErrNeedsHash    = errors.New("the user has access to the management API, which does not accept SCRAM")
 )
 
 // PutCredentials sets a password of which only credentials are known, and creates the user if needed.
@@ -206,7 +206,7 @@ func (s *Store) PutCredentials(name string, credentials ...Credential) error {
 		u = old.clone()
 	}
 	only := u.SCRAM != nil && u.SCRAM.Only
-	if !only && u.Hash != "" && len(u.Tags) > 0 {
+	if !only && u.Hash != "" && u.MayManage() {
 		return ErrNeedsHash
 	}
 	replaces := slices.ContainsFunc(credentials, func(c Credential) bool { return u.SCRAM.find(c.Mechanism) != nil })

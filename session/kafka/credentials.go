@@ -20,7 +20,7 @@ var (
 	errRepeatedUser   = wire.Errorf(wire.DuplicateResource, "the request names the user twice; name it once")
 	errRepeatedChange = wire.Errorf(wire.DuplicateResource, "the request has conflicting changes for the user; send them separately")
 	errNeedsHash      = wire.Errorf(wire.UnacceptableCredential,
-		"the user has tags, and could no longer log in to the management API; use firemq ctl change-password, which also sets SCRAM credentials")
+		"the user could no longer log in to the management API; use firemq ctl change-password, which also sets SCRAM credentials")
 )
 
 func (s *Session) describeCredentials(r *kmsg.DescribeUserSCRAMCredentialsRequest) {
