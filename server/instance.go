@@ -110,6 +110,9 @@ func (s *Server) provision(in *instance, imports bool, failed <-chan struct{}) e
 			return err
 		}
 	}
+	if s.opt.Kafka.enabled() {
+		broker.StoreKafkaClusterID(b, fresh)
+	}
 	// The users of Rules.NewVHosts do not replace the default user, but imported ones do.
 	_, exists := b.Users().User(s.opt.DefaultUser)
 	if len(b.Users().Users()) == 0 || fresh && !exists && (!imports || s.opt.Import == "") {

@@ -11,6 +11,8 @@ import (
 // Export returns the broker's definitions without exclusive queues and built-in objects.
 func Export(b *broker.Broker, version, cluster string) api.Definitions {
 	users, level := b.Users(), b.Compatibility().Version()
+	globals := b.Globals()
+	delete(globals, broker.KafkaClusterIDParameter) // an import must not give two clusters one ID
 	return api.Definitions{
 		RabbitVersion: level, RabbitMQVersion: level, ProductName: "FireMQ", ProductVersion: version,
 		Format: "cluster", OriginalCluster: cluster, Explanation: "Definitions of cluster '" + cluster + "'",
@@ -24,7 +26,7 @@ func Export(b *broker.Broker, version, cluster string) api.Definitions {
 				Limits: limitsOf(b.VHostLimits(name)), Metadata: MetadataOf(m),
 			}
 		}),
-		GlobalParameters: Globals(b.Globals()), VHostParts: exportParts(b, b.VHosts(), true),
+		GlobalParameters: Globals(globals), VHostParts: exportParts(b, b.VHosts(), true),
 	}
 }
 

@@ -325,7 +325,7 @@ var homes = map[string][]string{
 	"github.com/fasthttp/websocket":           {"loop", "internal/websocket"},
 	"github.com/tidwall/btree":                {"broker/internal/stats", "internal/bucket/buckettest", "internal/offload", "session/mqtt"},
 	"github.com/hanwen/go-fuse/v2":            {"bench/paired"},
-	"github.com/cespare/xxhash/v2":            {"broker/datadir", "broker/internal/topics", "internal/cluster/wal", "internal/dedup", "journal", "mgmt", "route", "session/amqp10", "session/kafka"},
+	"github.com/cespare/xxhash/v2":            {"broker", "broker/datadir", "broker/internal/topics", "internal/cluster/wal", "internal/dedup", "journal", "mgmt", "route", "session/amqp10", "session/kafka"},
 	"github.com/VictoriaMetrics/metrics":      {"mgmt/internal/metrics"},
 	"github.com/klauspost/compress":           {"internal/frames/chunk", "mgmt/internal/metrics", "internal/frames/kafka", "internal/frames/kafka/kafkatest"},
 	"github.com/HdrHistogram/hdrhistogram-go": {"bench", "bench/paired"},

@@ -1,12 +1,9 @@
 package kafka
 
 import (
-	"encoding/base64"
-	"encoding/binary"
 	"slices"
 	"strings"
 
-	"github.com/cespare/xxhash/v2"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker"
@@ -119,12 +116,6 @@ func (s *Session) maySee(t *broker.KafkaTopic, index int) bool {
 	return s.mayUse(t.Name, anyRight) && (!t.Foreign(index) || s.mayUse(t.Streams[index], anyRight))
 }
 
-// clusterID has the form of Kafka's, which is a UUID in base64.
-func (s *Session) clusterID() string {
-	id := binary.BigEndian.AppendUint64([]byte("firemq.."), xxhash.Sum64String(s.b.ClusterName()))
-	return base64.RawURLEncoding.EncodeToString(id)
-}
-
 func namedByID(t kmsg.MetadataRequestTopic) bool {
 	return t.Topic == nil || *t.Topic == "" && t.TopicID != [16]byte{}
 }
@@ -166,7 +157,7 @@ func (s *Session) metadata(r *kmsg.MetadataRequest) {
 // describeTopics responds to Metadata. Each nil in topics stands for the next of the failures.
 func (s *Session) describeTopics(topics []*broker.KafkaTopic, failures []kmsg.MetadataResponseTopic) {
 	result, view := kmsg.NewMetadataResponse(), s.view()
-	result.Brokers, result.ClusterID, result.ControllerID = view.brokers, new(s.clusterID()), view.leader().NodeID
+	result.Brokers, result.ClusterID, result.ControllerID = view.brokers, new(broker.KafkaClusterID(s.b)), view.leader().NodeID
 	items := len(topics)
 	for _, t := range topics {
 		if t != nil {
