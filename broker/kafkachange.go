@@ -62,6 +62,25 @@ func (c *Conn) PlanAlterKafkaTopic(t *KafkaTopic, edit func(current *KafkaTopic)
 	})
 }
 
+// PlanAlterKafkaPartitions sets one argument of some partitions, in the form of CreateStream. byValue has
+// streams of t. The change is atomic for each value. Errors: those of PlanAlterKafkaTopic.
+func PlanAlterKafkaPartitions(c *Conn, t *KafkaTopic, key string, byValue map[string][]*Queue) *TopicChange {
+	return c.planTopicChange(c.mayConfigureTopic(t), len(t.Partitions), func(admin *Conn) *Error {
+		admin.b.topicSettings.Lock()
+		defer admin.b.topicSettings.Unlock()
+		if KafkaTopicByUUID(admin, t.UUID) == nil {
+			return refuse(NotFound, "topic '%s' has been deleted", t.Name)
+		}
+		for value, queues := range byValue {
+			if e := admin.alterStreams(queues, map[string]string{key: value}); e != nil {
+				return e
+			}
+		}
+		admin.audit("topic.alter", "topic", t.Name)
+		return nil
+	})
+}
+
 // Apply makes the change through an internal connection. Any goroutine may call it.
 func (t *TopicChange) Apply() {
 	if t.apply == nil {

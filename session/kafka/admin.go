@@ -149,7 +149,7 @@ func (s *Session) electLeaders(r *kmsg.ElectLeadersRequest) {
 	}, func() { s.respondBuilt(items, result, nil) })
 }
 
-// listReassignments has nothing to list or to hide, because partitions never move.
+// listReassignments has nothing to list or to hide, because a reassignment completes at once.
 func (s *Session) listReassignments(*kmsg.ListPartitionReassignmentsRequest) {
 	s.respond(new(kmsg.ListPartitionReassignmentsResponse))
 }

@@ -63,21 +63,21 @@ func init() { // the handlers refer to the table
 		kmsg.DescribeQuorum:               {0, 2, decoded((*Session).describeQuorum)},
 		kmsg.DescribeLogDirs:              {0, 5, decoded((*Session).describeLogDirs)},
 		kmsg.ElectLeaders:                 {0, 2, decoded((*Session).electLeaders)},
+		kmsg.AlterPartitionAssignments:    {0, 1, decoded((*Session).reassignPartitions)},
 		kmsg.ListPartitionReassignments:   {0, 0, decoded((*Session).listReassignments)},
 		kmsg.DescribeClientQuotas:         {0, 1, decoded((*Session).describeQuotas)},
 		kmsg.DescribeUserSCRAMCredentials: {0, 0, decoded((*Session).describeCredentials)},
 		kmsg.AlterUserSCRAMCredentials:    {0, 0, decoded((*Session).alterCredentials)},
 
 		// These only refuse; see unsupported.go.
-		kmsg.DescribeACLs:              {0, 3, decoded((*Session).describeACLs)},
-		kmsg.CreateACLs:                {0, 3, decoded((*Session).createACLs)},
-		kmsg.DeleteACLs:                {0, 3, decoded((*Session).deleteACLs)},
-		kmsg.AlterClientQuotas:         {0, 1, decoded((*Session).alterQuotas)},
-		kmsg.AlterPartitionAssignments: {0, 1, decoded((*Session).reassignPartitions)},
-		kmsg.CreateDelegationToken:     {0, 3, decoded((*Session).createDelegationToken)},
-		kmsg.RenewDelegationToken:      {0, 2, decoded((*Session).renewDelegationToken)},
-		kmsg.ExpireDelegationToken:     {0, 2, decoded((*Session).expireDelegationToken)},
-		kmsg.DescribeDelegationToken:   {0, 3, decoded((*Session).describeDelegationTokens)},
+		kmsg.DescribeACLs:            {0, 3, decoded((*Session).describeACLs)},
+		kmsg.CreateACLs:              {0, 3, decoded((*Session).createACLs)},
+		kmsg.DeleteACLs:              {0, 3, decoded((*Session).deleteACLs)},
+		kmsg.AlterClientQuotas:       {0, 1, decoded((*Session).alterQuotas)},
+		kmsg.CreateDelegationToken:   {0, 3, decoded((*Session).createDelegationToken)},
+		kmsg.RenewDelegationToken:    {0, 2, decoded((*Session).renewDelegationToken)},
+		kmsg.ExpireDelegationToken:   {0, 2, decoded((*Session).expireDelegationToken)},
+		kmsg.DescribeDelegationToken: {0, 3, decoded((*Session).describeDelegationTokens)},
 	}
 }
 

@@ -6,6 +6,8 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/firemq/firemq/broker"
 )
 
 // soleBrokerID is the ID of a standalone broker, and of a cluster that a client sees as one broker.
@@ -35,10 +37,11 @@ func (m Member) id() int32 {
 
 // clusterView is what responses tell one client about brokers and replicas.
 type clusterView struct {
-	brokers                   []kmsg.MetadataResponseBroker // never empty; see leader
-	replicas, inSync, offline []int32
-	members                   []Member // in the order of replicas
-	coordinates               bool     // the client is connected to the leader
+	brokers     []kmsg.MetadataResponseBroker // never empty; see leader
+	replicaSet                                // of all nodes
+	members     []Member                      // in the order of replicas
+	coordinates bool                          // the client is connected to the leader
+	hasFactors  bool                          // a partition can list fewer replicas, and every later leader does the same
 }
 
 // leader returns the controller, which also leads every partition and coordinates every group. All
@@ -53,6 +56,7 @@ func (s *Session) view() (v clusterView) {
 		members = s.opt.Members()
 	}
 	v.members = members
+	v.hasFactors = len(members) > 1 && broker.CheckKafka44(s.b) == nil
 	entry := Member{Name: s.opt.EntryNode}
 	for _, m := range addressed(members, entry.Name, s.reachedHost, s.reachedPort) {
 		if m.Accepting {
@@ -110,11 +114,4 @@ func addressed(members []Member, entry, host string, port int) (list []Member) {
 		list[i].Host = host
 	}
 	return list
-}
-
-// assignable reports whether a replica assignment names only brokers of the cluster.
-func (v clusterView) assignable(replicas []int32) bool {
-	unknown := func(id int32) bool { return id != soleBrokerID && !slices.Contains(v.replicas, id) }
-	repeated := len(distinct(slices.Clone(replicas), itself)) < len(replicas)
-	return len(replicas) > 0 && !repeated && !slices.ContainsFunc(replicas, unknown)
 }

@@ -12,6 +12,7 @@ func TestBrokerAddresses(t *testing.T) {
 	a, b := at("a", "mq1", 9092), at("b", "mq2", 9092)
 	advertised, drained := b, b
 	advertised.Advertised, drained.Accepting = true, false
+	scene := newScene(t, "")
 	const sole = "[fallback:1]"
 	for _, c := range []struct {
 		name    string
@@ -31,7 +32,7 @@ func TestBrokerAddresses(t *testing.T) {
 		{"an entry node of an older release", []Member{a, at("b", "", 0), at("c", "mq3", 9092)}, "mq2", 9092, sole},
 		{"one node with an address", []Member{at("a", "", 0), advertised}, "mq2", 9092, sole},
 	} {
-		s := &Session{reachedHost: c.host, reachedPort: c.port}
+		s := &Session{b: scene.broker, reachedHost: c.host, reachedPort: c.port}
 		s.opt = Options{Host: "fallback", Port: 1, EntryNode: "b", Members: func() []Member { return c.members }}
 		var got []string
 		for _, broker := range s.view().brokers {

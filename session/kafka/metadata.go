@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -165,9 +166,10 @@ func (s *Session) describeTopics(topics []*broker.KafkaTopic, failures []kmsg.Me
 		}
 	}
 	s.respondWith(items, func() response {
+		sets := view.replicaSets()
 		for _, t := range topics {
 			if t != nil {
-				result.Topics = append(result.Topics, describeTopic(t, view))
+				result.Topics = append(result.Topics, describeTopic(t, view, sets))
 				continue
 			}
 			result.Topics = append(result.Topics, failures[0])
@@ -207,17 +209,19 @@ func (s *Session) findOrCreateTopic(name string, create bool, budget *int, done 
 }
 
 // describeTopic leaves the leader epoch unknown; see kafka.Batch.Place.
-func describeTopic(t *broker.KafkaTopic, view clusterView) kmsg.MetadataResponseTopic {
+func describeTopic(t *broker.KafkaTopic, view clusterView, sets []replicaSet) kmsg.MetadataResponseTopic {
 	described := kmsg.NewMetadataResponseTopic()
 	described.Topic, described.TopicID = &t.Name, t.UUID
 	described.Partitions = make([]kmsg.MetadataResponseTopicPartition, 0, len(t.Partitions))
+	first := t.Partitions[slices.IndexFunc(t.Partitions, func(q *broker.Queue) bool { return q != nil })]
 	for i, q := range t.Partitions {
+		set := sets[view.factor(cmp.Or(q, first))]
 		p := kmsg.MetadataResponseTopicPartition{
 			Partition: int32(i), Leader: view.leader().NodeID, LeaderEpoch: -1,
-			Replicas: view.replicas, ISR: view.inSync, OfflineReplicas: view.offline,
+			Replicas: set.replicas, ISR: set.inSync, OfflineReplicas: set.offline,
 		}
 		if q == nil {
-			p.ErrorCode, p.Leader, p.ISR, p.OfflineReplicas = wire.LeaderNotAvailable, -1, nil, view.replicas
+			p.ErrorCode, p.Leader, p.ISR, p.OfflineReplicas = wire.LeaderNotAvailable, -1, nil, set.replicas
 		}
 		described.Partitions = append(described.Partitions, p)
 	}

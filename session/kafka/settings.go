@@ -167,6 +167,9 @@ func (s *Session) valueOf(t topicSettings, c *setting) (value string, own bool) 
 		return s.defaultOf(c), false
 	}
 	value, own = s.storedValue(t.stream, c)
+	if c.name == minInSync && !own { // monitors raise an alarm if it exceeds the listed replicas
+		return strconv.Itoa(listedReplicas(t.stream.Argument(factorArgument), s.majority())), false
+	}
 	if effective := s.tieredValue(t, c); effective != "" {
 		return effective, own
 	}

@@ -3,6 +3,7 @@ package kafka
 import (
 	"maps"
 	"slices"
+	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -77,20 +78,17 @@ func checkPartitions(have, want int, budget *int) *wire.Error {
 	return nil
 }
 
-var errAssignment = wire.Errorf(wire.InvalidReplicaAssignment,
-	"every node of a FireMQ cluster stores every partition; omit the replica assignment, or name only brokers of this cluster")
-
 func (s *Session) createTopics(r *kmsg.CreateTopicsRequest) {
 	result, budget, view := new(kmsg.CreateTopicsResponse), maxNewPartitions, s.view()
 	topics, repeated := findRepeated(r.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
 	walk(s, topics, topicCost, func(t *kmsg.CreateTopicsRequestTopic) {
 		if repeated[t.Topic] {
-			result.Topics = append(result.Topics, s.describeCreated(t.Topic, 0, view, errRepeated))
+			result.Topics = append(result.Topics, s.describeCreated(t, 0, view, errRepeated))
 			return
 		}
 		partitions, arguments, e := s.planTopic(t, view, &budget)
 		done := func(e *wire.Error) {
-			result.Topics = append(result.Topics, s.describeCreated(t.Topic, partitions, view, e))
+			result.Topics = append(result.Topics, s.describeCreated(t, partitions, view, e))
 		}
 		if e != nil || r.ValidateOnly {
 			done(e)
@@ -100,16 +98,19 @@ func (s *Session) createTopics(r *kmsg.CreateTopicsRequest) {
 	}, func() { s.respondBuilt(len(topics)*len(settings), result, s.conn.AwaitTopology) })
 }
 
-func (s *Session) describeCreated(name string, partitions int, view clusterView, e *wire.Error) kmsg.CreateTopicsResponseTopic {
+func (s *Session) describeCreated(t *kmsg.CreateTopicsRequestTopic, partitions int, view clusterView, e *wire.Error) kmsg.CreateTopicsResponseTopic {
 	created := kmsg.NewCreateTopicsResponseTopic()
-	created.Topic = name
+	created.Topic = t.Topic
 	created.ErrorCode, created.ErrorMessage = e.Fields()
 	if e != nil {
 		return created
 	}
 	created.NumPartitions, created.ReplicationFactor = int32(partitions), int16(len(view.replicas)) // as in Metadata
+	if factor := requestedFactor(t); factor > 0 && view.hasFactors {
+		created.ReplicationFactor = int16(factor)
+	}
 	created.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
-	if topic := s.findTopic(name); topic != nil {
+	if topic := s.findTopic(t.Topic); topic != nil {
 		created.TopicID = topic.UUID
 		for _, c := range s.topicConfigs(topic, false) {
 			created.Configs = append(created.Configs, kmsg.CreateTopicsResponseTopicConfig{
@@ -128,9 +129,6 @@ func (s *Session) planTopic(t *kmsg.CreateTopicsRequestTopic, view clusterView, 
 	} else if partitions == -1 {
 		partitions = s.opt.Partitions
 	}
-	elsewhere := func(a kmsg.CreateTopicsRequestTopicReplicaAssignment) bool {
-		return !view.assignable(a.Replicas)
-	}
 	if !validTopicName(t.Topic) {
 		return 0, nil, invalidTopicName(t.Topic)
 	}
@@ -140,12 +138,11 @@ func (s *Session) planTopic(t *kmsg.CreateTopicsRequestTopic, view clusterView, 
 	case e != errNoTopic:
 	case slices.Contains(internalTopics, t.Topic):
 		e = internalTopic(t.Topic)
-	case slices.ContainsFunc(t.ReplicaAssignment, elsewhere):
-		e = errAssignment
-	case t.ReplicationFactor == 0 || t.ReplicationFactor < -1 || int(t.ReplicationFactor) > s.nodes():
-		e = wire.Errorf(wire.InvalidReplicationFactor, "the replication factor must be between 1 and the number of nodes, which is %d", s.nodes())
 	default:
 		e = checkPartitions(0, partitions, budget)
+	}
+	if e == nil {
+		e = s.checkReplicas(t, view)
 	}
 	var plan configPlan
 	if e == nil {
@@ -154,6 +151,9 @@ func (s *Session) planTopic(t *kmsg.CreateTopicsRequestTopic, view clusterView, 
 	maps.DeleteFunc(plan.arguments, func(_, value string) bool { return value == "" })
 	if e != nil {
 		return 0, nil, e
+	}
+	if factor := requestedFactor(t); factor > 0 {
+		plan.arguments[factorArgument] = strconv.Itoa(factor)
 	}
 	s.conn.Charge(partitions * 2 * lookupCost)
 	refusal := s.conn.CheckKafkaTopic(t.Topic, 0, partitions)
@@ -175,7 +175,6 @@ func lastChanges(configs []kmsg.CreateTopicsRequestTopicConfig) (changes []confi
 
 func (s *Session) createPartitions(r *kmsg.CreatePartitionsRequest) {
 	result, budget, view := new(kmsg.CreatePartitionsResponse), maxNewPartitions, s.view()
-	elsewhere := func(a kmsg.CreatePartitionsRequestTopicAssignment) bool { return !view.assignable(a.Replicas) }
 	topics, repeated := findRepeated(r.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic })
 	walk(s, topics, lookupCost, func(wanted *kmsg.CreatePartitionsRequestTopic) {
 		t, e := s.topic(wanted.Topic, auth.Configure)
@@ -185,6 +184,9 @@ func (s *Session) createPartitions(r *kmsg.CreatePartitionsRequest) {
 		if e == nil {
 			e = checkPartitions(len(t.Partitions), int(wanted.Count), &budget)
 		}
+		if e == nil {
+			e = view.checkAddedReplicas(t, wanted)
+		}
 		done := func(e *wire.Error) {
 			grown := kmsg.CreatePartitionsResponseTopic{Topic: wanted.Topic}
 			grown.ErrorCode, grown.ErrorMessage = e.Fields()
@@ -193,8 +195,6 @@ func (s *Session) createPartitions(r *kmsg.CreatePartitionsRequest) {
 		switch {
 		case e != nil:
 			done(e)
-		case slices.ContainsFunc(wanted.Assignment, elsewhere):
-			done(errAssignment)
 		case r.ValidateOnly:
 			s.conn.Charge(int(wanted.Count) * 2 * lookupCost)
 			done(s.topicError(s.conn.CheckKafkaTopic(t.Name, len(t.Partitions), int(wanted.Count))))

@@ -17,8 +17,6 @@ var (
 		"FireMQ has permissions instead of ACLs; use firemq ctl set-permissions")
 	errQuotas = wire.Errorf(wire.InvalidRequest,
 		"FireMQ does not support client quotas; limit connections with firemq ctl set-user-limit")
-	errReassignment = wire.Errorf(wire.InvalidReplicaAssignment,
-		"partitions cannot be reassigned, because every node of a FireMQ cluster stores every partition")
 	errDelegation = wire.Errorf(wire.DelegationTokenAuthDisabled,
 		"FireMQ does not support delegation tokens; log in with a password or an OAuth 2 token")
 )
@@ -79,28 +77,6 @@ func (s *Session) alterQuotas(r *kmsg.AlterClientQuotasRequest) {
 			}
 		}
 		return &kmsg.AlterClientQuotasResponse{Entries: results}
-	}, nil)
-}
-
-// reassignPartitions refuses each partition, because the Java client hides an error of the whole request.
-func (s *Session) reassignPartitions(r *kmsg.AlterPartitionAssignmentsRequest) {
-	s.refused(errReassignment)
-	items := len(r.Topics)
-	for _, t := range r.Topics {
-		items += len(t.Partitions)
-	}
-	s.respondWith(items, func() response {
-		result, position := &kmsg.AlterPartitionAssignmentsResponse{AllowReplicationFactorChange: r.AllowReplicationFactorChange}, 0
-		for _, t := range r.Topics {
-			results := make([]kmsg.AlterPartitionAssignmentsResponseTopicPartition, len(t.Partitions))
-			for i, p := range t.Partitions {
-				results[i].Partition = p.Partition
-				results[i].ErrorCode, results[i].ErrorMessage = explain(errReassignment, position)
-				position++
-			}
-			result.Topics = append(result.Topics, kmsg.AlterPartitionAssignmentsResponseTopic{Topic: t.Topic, Partitions: results})
-		}
-		return result
 	}, nil)
 }
 

@@ -18,12 +18,15 @@ import (
 func operatorTools(s *scene) {
 	s.create(2)
 	s.produce(1, "a b c")
+	plan := writeFile(s.T, []byte(`{"version": 1, "partitions": [{"topic": "operator-tools", "partition": 0, "replicas": [1]}]}`))
 	s.runTools([]toolStep{
 		{"cluster cluster-id", `^Cluster ID: [\w-]{22}\n$`},
 		{"cluster list-endpoints", `1 +127.0.0.1 +\d+ +null +unfenced +broker`},
 		{"metadata-quorum --bootstrap-server ADDRESS describe --status", `LeaderId: +1\n(?s:.*)CurrentVoters: +\[\{"id": 1\b`},
 		{"metadata-quorum --bootstrap-server ADDRESS describe --replication", `\n1\s.*Leader`},
 		{"log-dirs --describe --topic-list operator-tools", `"partition":"operator-tools-1","size":[1-9]\d+,"offsetLag":0`},
+		{"reassign-partitions --execute --reassignment-json-file " + plan, `Successfully started`},
+		{"reassign-partitions --verify --preserve-throttles --reassignment-json-file " + plan, `operator-tools-0 is completed`},
 		{"reassign-partitions --list", `^No partition reassignments found`},
 		{"leader-election --election-type preferred --all-topic-partitions", `^$`},
 		{"leader-election --election-type preferred --topic operator-tools --partition 1", `^Valid replica already elected`},
@@ -47,12 +50,10 @@ func TestInteropUnsupportedFeaturesFailAtOnce(t *testing.T) {
 	s.create(1)
 	s.produce(0, "a")
 	s.dial().joinAndSync(10 * timeout)
-	plan := writeFile(t, []byte(`{"version": 1, "partitions": [{"topic": "unsupported", "partition": 0, "replicas": [1]}]}`))
 	empty := writeFile(t, nil)
 	s.runTools([]toolStep{
 		{"! acls --remove --force --topic unsupported", `use firemq ctl set-permissions`},
 		{"! configs --alter --user guest --add-config producer_byte_rate=1024", `does not support client quotas`},
-		{"! reassign-partitions --execute --reassignment-json-file " + plan, `every node of a FireMQ cluster stores every partition`},
 		{"! delegation-tokens --describe --command-config " + empty, `Delegation Token feature is not enabled`},
 		{"! delegation-tokens --create --max-life-time-period -1 --command-config " + empty, `Delegation Token feature is not enabled`},
 		{"! features --bootstrap-server ADDRESS upgrade --feature share.version=1", `does not support UPDATE_FEATURES`},

@@ -53,6 +53,7 @@ const (
 	GroupMaxSizeReached         = 81
 	FencedInstanceID            = 82
 	ElectionNotNeeded           = 84
+	NoReassignmentInProgress    = 85
 	GroupSubscribedToTopic      = 86
 	InvalidRecord               = 87
 	ResourceNotFound            = 91
