@@ -31,12 +31,9 @@ func TestInteropApplications(t *testing.T) {
 
 // application is java with Kafka Streams, the file connectors and MirrorMaker 2.
 func (s *scene) application(ctx context.Context, args ...string) *exec.Cmd {
-	var path []string
-	for _, dir := range []string{"java-kafka", "java-kafka-applications"} {
-		path = append(path, filepath.Join(filepath.Dir(brokertest.Need(s, ".cache", dir, ".installed")), "*"))
-	}
+	jars := filepath.Dir(brokertest.Need(s, ".cache", "java-kafka-applications", ".installed"))
 	// The last class path counts.
-	return brokertest.KafkaJava(ctx, s, slices.Concat(quickJVM, []string{"-cp", strings.Join(path, string(os.PathListSeparator))}, args)...)
+	return brokertest.KafkaJava(ctx, s, slices.Concat(quickJVM, []string{"-cp", filepath.Join(jars, "*")}, args)...)
 }
 
 // spawn runs a main class with a file of properties until the test ends.

@@ -12,11 +12,10 @@ kafka: .cache/java-kafka/.installed
 	mvn -q -B --file $< org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies -DoutputDirectory=$(CURDIR)/$(@D)
 	touch $@
 
-# Kafka Streams, the file connectors and MirrorMaker 2, which run with the libraries above.
+# Kafka Streams, the file connectors and MirrorMaker 2, with all libraries of their own release.
 .cache/java-kafka-applications/.installed: test/kafka/java/applications/pom.xml
 	rm -rf $(@D)
-	mvn -q -B --file $< org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies -DoutputDirectory=$(CURDIR)/$(@D) \
-		-DincludeArtifactIds=kafka-streams,rocksdbjni,connect-file,connect-mirror,connect-mirror-client
+	mvn -q -B --file $< org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies -DoutputDirectory=$(CURDIR)/$(@D)
 	touch $@
 
 .cache/python-kafka/.installed: test/kafka/python/requirements.txt
