@@ -26,7 +26,7 @@ func (c *Coordinator) CommitInTransaction(r *kmsg.TxnOffsetCommitRequest, offset
 		return errNotAdded
 	}
 	if code := c.checkMember(r, offsets); code != 0 {
-		return kafka.Errorf(code, "the consumer is not the current owner of these partitions in group '%s'; abort the transaction", r.Group)
+		return kafka.Errorf(c.preciseCode(r, code), "the consumer is not the current owner of these partitions in group '%s'; abort the transaction", r.Group)
 	}
 	added, growth := map[groupPartition]*offset{}, 0
 	for i := range offsets {
@@ -63,6 +63,19 @@ func (c *Coordinator) checkMember(r *kmsg.TxnOffsetCommitRequest, offsets []Offs
 		return g.consumers.checkTransactionalCommit(r.MemberID, r.InstanceID, r.Generation, offsets)
 	}
 	_, code = g.current(r.MemberID, r.InstanceID, r.Generation)
+	return code
+}
+
+// preciseCode tells the causes of ILLEGAL_GENERATION apart for the producers that know their codes.
+func (c *Coordinator) preciseCode(r *kmsg.TxnOffsetCommitRequest, code int16) int16 {
+	const firstPrecise = 6
+	switch g := c.groups[r.Group]; {
+	case code != kafka.IllegalGeneration || r.Version < firstPrecise:
+	case g == nil:
+		return kafka.GroupIDNotFound
+	case g.consumers != nil:
+		return kafka.StaleMemberEpoch
+	}
 	return code
 }
 
