@@ -9,6 +9,7 @@ import (
 
 	"github.com/firemq/firemq/broker/auth"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
+	"github.com/firemq/firemq/internal/must"
 )
 
 func quorumRequest() *kmsg.DescribeQuorumRequest {
@@ -110,6 +111,17 @@ func TestLargeAdminRequestsLeaveTheEventLoop(t *testing.T) {
 			if n := c.turns(r); n < minTurns {
 				t.Errorf("%T took %d turns", r, n)
 			}
+		}
+	})
+}
+
+func TestOnlyManagementUsersNeedAPasswordHash(t *testing.T) {
+	play(t, func(s *scene) {
+		for tags, want := range map[string]int16{"kafka-only": 0, "kafka-only monitoring": 0, "team": 0, "monitoring": wire.UnacceptableCredential} {
+			must.Succeed(s, s.broker.Users().AddUser(tags, "secret", strings.Fields(tags)...))
+			result := s.dial().call(upsertion(tags, 1, 4096)).(*kmsg.AlterUserSCRAMCredentialsResponse).Results[0]
+			u, _ := s.broker.Users().User(tags)
+			s.equal("error and tags", []any{result.ErrorCode, u.Tags}, []any{want, strings.Fields(tags)})
 		}
 	})
 }

@@ -3,6 +3,11 @@ package kafka
 import (
 	"fmt"
 	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/firemq/firemq/internal/dataformat"
+	wire "github.com/firemq/firemq/internal/frames/kafka"
 )
 
 func TestBrokerAddresses(t *testing.T) {
@@ -42,4 +47,28 @@ func TestBrokerAddresses(t *testing.T) {
 			t.Errorf("%s: got %v, want %s", c.name, got, c.want)
 		}
 	}
+}
+
+func TestReplicationFactorsWaitForTheLastNode(t *testing.T) {
+	play(t, func(s *scene) {
+		s.format.Store(dataformat.Kafka44 - 1)
+		c := s.dial()
+		c.session.opt.Members = func() []Member { return []Member{{Name: "a"}, {Name: "b"}, {Name: "c"}} }
+		c.session.opt.Nodes = func() int { return 3 }
+		c.call(&kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "new", NumPartitions: 1, ReplicationFactor: 2}}})
+		listed := func() int {
+			return len(c.call(&kmsg.MetadataRequest{}).(*kmsg.MetadataResponse).Topics[0].Partitions[0].Replicas)
+		}
+		reduce := func() int16 {
+			return c.call(&kmsg.AlterPartitionAssignmentsRequest{Topics: reassigned("new")}).(*kmsg.AlterPartitionAssignmentsResponse).Topics[0].Partitions[0].ErrorCode
+		}
+		s.equal("replicas and error during the upgrade", []any{listed(), reduce()}, []any{3, wire.InvalidReplicaAssignment})
+		s.format.Store(dataformat.Kafka44)
+		s.equal("replicas, error and new replicas", []any{listed(), reduce(), listed()}, "[2 0 1]")
+	})
+}
+
+func reassigned(topic string) []kmsg.AlterPartitionAssignmentsRequestTopic {
+	partitions := []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{soleBrokerID}}}
+	return []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: topic, Partitions: partitions}}
 }

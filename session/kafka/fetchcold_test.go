@@ -166,6 +166,17 @@ func TestLogDirsOmitOffloadedBytes(t *testing.T) {
 	})
 }
 
+func TestOffsetsOfTieredStorage(t *testing.T) {
+	playCold(t, new(slowBucket), 1, 10_000, func(s *scene, c *consumer, _ *offload.Tier) {
+		for timestamp, want := range map[int64]string{earliest: "[0 0]", earliestLocal: "[1 0]", latestOffloaded: "[0 -1]", nextToOffload: "[1 0]"} {
+			partitions := []kmsg.ListOffsetsRequestTopicPartition{{Timestamp: timestamp}, {Partition: 1, Timestamp: timestamp}}
+			request := &kmsg.ListOffsetsRequest{Version: 11, Topics: []kmsg.ListOffsetsRequestTopic{{Topic: "wide", Partitions: partitions}}}
+			found := c.call(request).(*kmsg.ListOffsetsResponse).Topics[0].Partitions
+			s.equal(fmt.Sprint("an offloaded and an empty partition at ", timestamp), []int64{found[0].Offset, found[1].Offset}, want)
+		}
+	})
+}
+
 func searchErrors(c *consumer, partitions int32, timeout time.Duration) map[int16]int {
 	topic := kmsg.ListOffsetsRequestTopic{Topic: "wide"}
 	for i := range partitions {

@@ -210,7 +210,7 @@ func samples() []kmsg.Request {
 		&kmsg.ElectLeadersRequest{Topics: []kmsg.ElectLeadersRequestTopic{{Topic: "t", Partitions: []int32{0, 1}}}},
 		&kmsg.DescribeUserSCRAMCredentialsRequest{}, upsertion("new", 1, 4096),
 		&kmsg.DescribeACLsRequest{}, &kmsg.CreateACLsRequest{Creations: make([]kmsg.CreateACLsRequestCreation, 1)},
-		&kmsg.DeleteACLsRequest{Filters: make([]kmsg.DeleteACLsRequestFilter, 1)}, &kmsg.AlterPartitionAssignmentsRequest{},
+		&kmsg.DeleteACLsRequest{Filters: make([]kmsg.DeleteACLsRequestFilter, 1)}, &kmsg.AlterPartitionAssignmentsRequest{Topics: reassigned("t")},
 		&kmsg.AlterClientQuotasRequest{Entries: []kmsg.AlterClientQuotasRequestEntry{{Entity: make([]kmsg.AlterClientQuotasRequestEntryEntity, 1)}}},
 		&kmsg.CreateDelegationTokenRequest{}, &kmsg.RenewDelegationTokenRequest{},
 		&kmsg.ExpireDelegationTokenRequest{}, &kmsg.DescribeDelegationTokenRequest{}, &kmsg.ConsumerGroupHeartbeatRequest{},
@@ -234,7 +234,7 @@ func samples() []kmsg.Request {
 			Topic: "t", Partitions: make([]kmsg.TxnOffsetCommitRequestTopicPartition, 1),
 		}}},
 		&kmsg.EndTxnRequest{TransactionalID: "x"},
-		&kmsg.ListTransactionsRequest{StateFilters: []string{"Empty", "?"}},
+		&kmsg.ListTransactionsRequest{StateFilters: []string{"Empty", "?"}, TransactionalIDPattern: new("x.*")},
 		&kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{"x", "none"}},
 		&kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "t", Partitions: []int32{0, 0}}}},
 		&kmsg.WriteTxnMarkersRequest{Markers: []kmsg.WriteTxnMarkersRequestMarker{{
@@ -452,10 +452,16 @@ func FuzzRequests(f *testing.F) {
 	})
 }
 
-func BenchmarkProduce(b *testing.B) {
+func BenchmarkProduce(b *testing.B)     { benchmarkProduce(b, 9) }
+func BenchmarkProduceByID(b *testing.B) { benchmarkProduce(b, wire.FirstWithTopicIDs) }
+
+func benchmarkProduce(b *testing.B, version int16) {
 	c := newScene(b, "").dial()
 	batch := kafkatest.Sequenced(1, 0, 0, kafkatest.Values(strings.Repeat("v", 100))...)
-	frame := kafkatest.Request(produce(batch))
+	request := produce(batch)
+	request.Version = version
+	request.Topics[0].TopicID = c.s.broker.KafkaTopic("/", "t").UUID
+	frame := kafkatest.Request(request)
 	batch = frame[bytes.Index(frame, batch):][:len(batch)]
 	b.ReportAllocs()
 	for sequence := uint32(0); b.Loop(); sequence++ {

@@ -58,6 +58,22 @@ func transactionEpochs(s *scene) {
 	s.wantCode("that batch", s.settled(func() int16 { return delayed.send(0, "aborted") }), kerr.InvalidProducerEpoch)
 }
 
+func transactionBatches(s *scene) {
+	s.create(1)
+	x := s.epochTransactor("a", time.Minute)
+	x.sequence[0] = 1
+	s.wantCode("the second batch before the first", x.send(0, "second"), kerr.OutOfOrderSequenceNumber)
+	x.sequence[0] = 0
+	x.writeImplicitly(0, "first")
+
+	plain := newBatch("outside")
+	plain.ProducerID, plain.ProducerEpoch, plain.FirstSequence = x.producer, x.epoch, 1
+	s.wantCode("a batch without the flag", x.conn.produce(produceRequest(s.name, 0, encode(plain))).ErrorCode, kerr.InvalidTxnState)
+	x.writeImplicitly(0, "second")
+	s.wantCode("commit", x.end(true), nil)
+	s.awaitCommitted(0, 3, "first second")
+}
+
 func transactionTimeout(s *scene) {
 	s.create(1)
 	x := s.epochTransactor("a", time.Second)

@@ -26,6 +26,7 @@ type rawConn struct {
 	net.Conn
 	s              *scene
 	versions       map[int16]int16 // the broker's highest, by API key
+	uncapped       bool            // versionCaps do not apply
 	sent, received int32           // correlation IDs
 }
 
@@ -42,7 +43,7 @@ func (s *scene) dial() *rawConn {
 
 func (c *rawConn) send(request kmsg.Request) {
 	limit, capped := versionCaps[kmsg.Key(request.Key())]
-	if !capped {
+	if !capped || c.uncapped {
 		limit = request.MaxVersion()
 	}
 	request.SetVersion(min(limit, c.versions[request.Key()]))

@@ -221,3 +221,18 @@ func idempotence(s *scene) {
 	s.awaitEnds(8, 1)
 	s.equal("values", values(s.read(0, 0, 8)), "a b c d e f g h")
 }
+
+func headerTimestamps(s *scene) {
+	s.create(1)
+	c := s.dial()
+	sent := newBatch("a")
+	for offset, wrong := range []int64{-1, sent.FirstTimestamp + 1000} {
+		sent.MaxTimestamp = wrong
+		s.wantCode("Produce", c.produce(produceRequest(s.name, 0, encode(sent))).ErrorCode, nil)
+		fetched := c.fetch(fetchRequest(s.name, 0, int64(offset)))
+		var stored kmsg.RecordBatch
+		must.Succeed(s, stored.ReadFrom(fetched.RecordBatches))
+		s.equal("highest timestamp", stored.MaxTimestamp, sent.FirstTimestamp)
+		s.equal("values, which need the right checksum", fetchedValues(s, fetched, int64(offset)), "a")
+	}
+}

@@ -229,6 +229,7 @@ func TestRollingUpgrade(t *testing.T) {
 	o := nodeOptions()
 	o.Binary = previous
 	c := brokertest.StartCluster(t, o)
+	clusterID := newScene(t, c.Leader(t).Addr("kafka"), "none").clusterID()
 	var topics []string
 	// round verifies the topics of earlier leaders, and lets the current one create, grow and delete some.
 	round := func() {
@@ -239,6 +240,7 @@ func TestRollingUpgrade(t *testing.T) {
 			s.equal("offsets of "+name, s.committed(name), "map[0:1 1:1 2:1]")
 		}
 		s := newScene(t, addr, fmt.Sprint("topic", len(topics)))
+		s.equal("cluster ID", s.clusterID(), clusterID)
 		s.create(5)
 		must.Get(s.admin.DeleteTopic(s.ctx, s.name))(s)
 		s.create(1 + len(topics)%2)
@@ -258,8 +260,8 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 	}
 	s := newScene(t, c[0].Addr("kafka"), topics[1])
-	s.await("cluster version 7", true, func() any {
-		return strings.Contains(c[0].API.Call(t, "GET", "/api/cluster", ""), `"cluster_version":7`)
+	s.await("cluster version 9", true, func() any {
+		return strings.Contains(c[0].API.Call(t, "GET", "/api/cluster", ""), `"cluster_version":9`)
 	})
 	s.reshape(c[0])
 	leader := c.Leader(t)

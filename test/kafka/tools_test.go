@@ -19,6 +19,7 @@ var toolSteps = []toolStep{
 	{"topics --describe --topic tools", `PartitionCount: 2.*retention.ms=3600000(?s:.*)Partition: 1\s+Leader: \d`},
 	{"get-offsets --topic tools", `^tools:0:3\ntools:1:0\n$`},
 	{"get-offsets --topic tools --time earliest", `^tools:0:0\ntools:1:0\n$`},
+	{"get-offsets --topic tools --time earliest-local", `^tools:0:0\ntools:1:0\n$`},
 	{"configs --alter --topic tools --add-config retention.bytes=50000000,segment.bytes=2097152", `Completed`},
 	{"configs --alter --topic tools --delete-config retention.ms", `Completed`},
 	{"console-consumer --topic tools --group tools --from-beginning --max-messages 2 --property print.key=true",

@@ -99,6 +99,11 @@ func TestPartitionWithMessagesKeepsItsIndex(t *testing.T) {
 			before := v.snapshots()
 			v.changeAtRandom(rng)
 			after := v.snapshots()
+			for topic := range after {
+				if got := v.NameOf(UUID(topic, v.Topic(topic).ID)); got != topic || len(v.catalog.byUUID) != len(after) {
+					t.Fatalf("the UUID of %s belongs to %q, and %d topics have %d UUIDs", topic, got, len(after), len(v.catalog.byUUID))
+				}
+			}
 			for topic, old := range before {
 				if after[topic] != old && !old.stale.Load() {
 					t.Fatalf("the replaced snapshot of %s is not stale", topic)
