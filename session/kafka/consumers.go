@@ -111,18 +111,23 @@ func (s *Session) applyHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest, client k
 			s.awaitOffsets()
 		}
 		if e != nil {
-			s.refuseHeartbeat(e)
+			s.refuseHeartbeat(s.withVisibleText(e))
 		} else {
 			s.respond(result)
 		}
 	})
 }
 
-func (s *Session) refuseHeartbeat(e *wire.Error) {
-	// The Java client replaces the text of UNSUPPORTED_VERSION. It shows that of Kafka's code for this case.
-	if product, _ := s.peer.Info.Properties.Get("product"); e == kafkagroup.ErrClassicMembers && product.Str == "apache-kafka-java" {
-		e = &wire.Error{Code: wire.GroupIDNotFound, Text: e.Text}
+// withVisibleText adapts the error for a group that cannot change its protocol. The Java client replaces
+// the text of UNSUPPORTED_VERSION. It shows that of Kafka's code for this case.
+func (s *Session) withVisibleText(e *wire.Error) *wire.Error {
+	if product, _ := s.peer.Info.Properties.Get("product"); e.Code == wire.UnsupportedVersion && product.Str == "apache-kafka-java" {
+		return &wire.Error{Code: wire.GroupIDNotFound, Text: e.Text}
 	}
+	return e
+}
+
+func (s *Session) refuseHeartbeat(e *wire.Error) {
 	result := new(kmsg.ConsumerGroupHeartbeatResponse)
 	result.ErrorCode, result.ErrorMessage = s.refused(e).Fields()
 	s.respond(result)

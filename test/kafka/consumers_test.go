@@ -39,6 +39,11 @@ func (m *rawMember) beat() int16 {
 	return r.ErrorCode
 }
 
+func (m *rawMember) leave() {
+	m.MemberEpoch = -1
+	m.conn.s.wantCode("leave", m.beat(), nil)
+}
+
 func (m *rawMember) partitions() (all []int32) {
 	for _, t := range m.Topics {
 		all = append(all, t.Partitions...)
@@ -85,8 +90,7 @@ func consumerRebalance(s *scene) {
 	s.wantCode("commit of a revoked partition", a.conn.commit("a", first, b.partitions()[0], ""), kerr.StaleMemberEpoch)
 	s.wantCode("commit", a.conn.commit("a", a.MemberEpoch, a.partitions()[0], ""), nil)
 
-	b.MemberEpoch = -1
-	s.wantCode("leave", b.beat(), nil)
+	b.leave()
 	must.Succeed(s, must.Get(s.admin.UpdatePartitions(s.ctx, 5, s.name))(s).Error())
 	a.awaitPartitions(5)
 	must.Get(s.admin.DeleteTopic(s.ctx, s.name))(s)
@@ -160,8 +164,7 @@ func consumerConversion(s *scene) {
 		records := s.poll(member, 1)
 		s.equal("values after the committed offset", values(records), protocol)
 		must.Succeed(s, member.CommitRecords(s.ctx, records...))
-		_, listed := must.Get(s.admin.ListGroupsByType(s.ctx, []string{protocol}))(s)[s.name]
-		s.equal("listed as "+protocol, listed, true)
+		s.equal("listed as "+protocol, s.hasType(protocol), true)
 		member.Close()
 	}
 }

@@ -45,6 +45,7 @@ var goScenarios = scenarios{
 	"offset-order": offsetOrder, "deleted-offsets": deletedOffsets,
 	"consumer-rebalance": consumerRebalance, "consumer-errors": consumerErrors, "consumer-static": consumerStatic,
 	"consumer-pattern": consumerPattern, "consumer-conversion": consumerConversion, "consumer-settings": consumerSettings,
+	"consumer-commit-epochs": consumerCommitEpochs, "mixed-group": mixedGroup, "mixed-static": mixedStatic, "mixed-refusals": mixedRefusals,
 }
 
 var interopScenarios = scenarios{
@@ -74,6 +75,7 @@ func TestInteropApacheKafka(t *testing.T) {
 	})
 	goScenarios.run(t, k.Addr)
 	interopScenarios.run(t, k.Addr)
+	deploymentScenarios.run(t, k.Addr)
 }
 
 // run starts all scenarios at once. They mostly wait for the clients' default intervals, and

@@ -5,8 +5,8 @@ import (
 	"os/exec"
 	"slices"
 	"testing"
-	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -49,7 +49,7 @@ func TestInteropUnsupportedFeaturesFailAtOnce(t *testing.T) {
 	s := newScene(t, startFireMQ(t).Addr("kafka"), "unsupported")
 	s.create(1)
 	s.produce(0, "a")
-	s.dial().joinAndSync(10 * timeout)
+	s.startCustomGroup()
 	empty := writeFile(t, nil)
 	s.runTools([]toolStep{
 		{"! acls --remove --force --topic unsupported", `use firemq ctl set-permissions`},
@@ -68,14 +68,13 @@ func TestClientsFallBackToClassicGroups(t *testing.T) {
 	t.Parallel()
 	n := startFireMQ(t)
 	s := newScene(t, n.Addr("kafka"), "fallback")
-	s.create(2)
-	s.join(kgo.HeartbeatInterval(200 * time.Millisecond))
-	s.awaitStable(2)
-	second := s.join(kgo.ServerSideBalancer(), kgo.HeartbeatInterval(200*time.Millisecond))
-	s.awaitStable(1, 1)
+	s.create(1)
+	custom := s.startCustomGroup()
+	second := s.join(kgo.ServerSideBalancer(), kgo.Balancers(kgo.RangeBalancer()))
+	s.await("heartbeat", kerr.RebalanceInProgress.Code, func() any { return custom.beat() })
+	call[*kmsg.LeaveGroupResponse](custom.conn, &kmsg.LeaveGroupRequest{Group: s.name, Members: []kmsg.LeaveGroupRequestMember{{MemberID: custom.MemberID}}})
 	s.produce(0, "a")
-	s.produce(1, "a")
-	s.equal("values", values(s.poll(second, 1)), "a")
+	s.equal("values and type", []any{values(s.poll(second, 1)), s.hasType("classic")}, "[a true]")
 	n.AwaitLog(t, "set group.protocol=classic")
 }
 

@@ -34,6 +34,12 @@ func (p topicPartition) compare(o topicPartition) int {
 // assignment is a sorted set of partitions, which is never changed in place.
 type assignment []topicPartition
 
+// newAssignment takes over a list in any order.
+func newAssignment(list []topicPartition) assignment {
+	slices.SortFunc(list, topicPartition.compare)
+	return slices.Compact(list)
+}
+
 func (a assignment) find(p topicPartition) (index int, found bool) {
 	return slices.BinarySearchFunc(a, p, topicPartition.compare)
 }
@@ -69,6 +75,15 @@ func (a assignment) byTopic() (shares []share) {
 		last.Partitions = append(last.Partitions, p.index)
 	}
 	return shares
+}
+
+// encodeClassic returns the form that SyncGroup and DescribeGroups use.
+func (a assignment) encodeClassic() []byte {
+	var classic kmsg.ConsumerMemberAssignment
+	for _, s := range a.byTopic() {
+		classic.Topics = append(classic.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: s.Name, Partitions: s.Partitions})
+	}
+	return classic.AppendTo(nil)
 }
 
 func (a assignment) MarshalJSON() ([]byte, error) { return json.Marshal(a.byTopic()) }

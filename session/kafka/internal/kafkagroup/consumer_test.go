@@ -1,10 +1,6 @@
 package kafkagroup
 
 import (
-	"fmt"
-	"maps"
-	"math/rand/v2"
-	"slices"
 	"testing"
 	"time"
 
@@ -12,7 +8,6 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/frames/kafka"
-	"github.com/firemq/firemq/internal/seeded"
 )
 
 const consumerSession = 45 * time.Second
@@ -24,6 +19,7 @@ type reader struct {
 	instance *string
 	assignor *string
 	topics   []string
+	classic  *classicClient // if set, it follows the classic protocol instead
 
 	connection    *Connection
 	epoch         int32
@@ -56,6 +52,9 @@ func (c *reader) request() *kmsg.ConsumerGroupHeartbeatRequest {
 
 // beat sends a heartbeat. The disk has a change before its response, unless that is lost.
 func (c *reader) beat(lost bool) (code int16) {
+	if c.classic != nil {
+		return c.classic.step(lost)
+	}
 	if !c.delta {
 		c.connection = c.s.Connect()
 	}
@@ -84,7 +83,12 @@ func (c *reader) beat(lost bool) (code int16) {
 	return 0
 }
 
-func (c *reader) reset() { c.epoch, c.owned, c.wanted, c.delta = joinEpoch, nil, nil, false }
+func (c *reader) reset() {
+	c.epoch, c.owned, c.wanted, c.delta = joinEpoch, nil, nil, false
+	if c.classic != nil {
+		c.classic.reset()
+	}
+}
 
 // applyAssignment can be several heartbeats late, as the callbacks of an application can.
 func (c *reader) applyAssignment() {
@@ -102,6 +106,10 @@ func (c *reader) checkTimeouts() {
 }
 
 func (c *reader) stop() {
+	if c.classic != nil {
+		c.classic.stop()
+		return
+	}
 	c.owned, c.wanted, c.epoch = nil, nil, leaveEpoch
 	if c.instance != nil {
 		c.epoch = pauseEpoch
@@ -127,111 +135,6 @@ func (s *scene) growTopic(name string, added int) {
 			change = c.PlanAddKafkaPartitions(t, len(t.Partitions)+added)
 		}
 		s.equal("growing the topic", change.Run() == nil, true)
-	})
-}
-
-// exclusiveOwners fails if two consumers read one partition.
-func (s *scene) exclusiveOwners(readers []*reader) map[ownedPartition]*reader {
-	s.Helper()
-	owners := map[ownedPartition]*reader{}
-	for _, c := range readers {
-		for p := range c.owned {
-			if owners[p] != nil {
-				s.Fatalf("%s and %s both own %v", owners[p].id, c.id, p)
-			}
-			owners[p] = c
-		}
-	}
-	return owners
-}
-
-// failOver loses the changes for which no response has waited, and all connections.
-func (s *scene) failOver(rng *rand.Rand, readers []*reader) {
-	stalled := make(chan struct{})
-	<-s.state.Settled()
-	s.onWrite.Store(new(func() { <-stalled }))
-	for _, c := range readers {
-		if rng.IntN(2) == 0 {
-			c.beat(true)
-		}
-		c.delta = false
-	}
-	disk := s.disk.Crash(rng.Uint64())
-	s.onWrite.Store(nil)
-	close(stalled)
-	s.stop()
-	s.disk = disk
-	s.start()
-}
-
-func (s *scene) simulateConsumers(rng *rand.Rand) (living []*reader) {
-	names := []string{"a", "b", "c"}
-	subscription := func() []string { return names[rng.IntN(2) : 2+rng.IntN(2)] }
-	for step := range 600 {
-		i, id := rng.IntN(len(living)+1), fmt.Sprint("member", step)
-		switch action := rng.IntN(100); {
-		case i == len(living) && action < 30:
-			c := s.reader(id, subscription()...)
-			c.instance = []*string{nil, &id}[rng.IntN(2)]
-			c.assignor = []*string{nil, new("range"), new("uniform")}[rng.IntN(3)]
-			living = append(living, c)
-		case i == len(living) && action < 45:
-			s.growTopic(names[rng.IntN(3)], 1+rng.IntN(3))
-		case i == len(living) && action < 48:
-			s.administer(func(c *broker.Conn) {
-				if t := c.KafkaTopic(names[rng.IntN(3)]); t != nil {
-					c.PlanDeleteKafkaTopic(t).Run()
-				}
-			})
-		case i == len(living) && action < 53:
-			s.failOver(rng, living)
-		case i == len(living):
-			s.elapse(time.Duration(rng.IntN(5)) * time.Second)
-		case action < 3: // it leaves or crashes
-			living[i].stop()
-			fallthrough
-		case action < 5:
-			living = slices.Delete(living, i, i+1)
-		case action < 8: // it restarts
-			living[i].stop()
-			living[i].id = id
-			living[i].reset()
-		case action < 10:
-			living[i].topics, living[i].delta = subscription(), false
-		case action < 65:
-			living[i].beat(action < 18)
-		default:
-			living[i].applyAssignment()
-		}
-		for _, c := range living {
-			c.checkTimeouts()
-		}
-		s.exclusiveOwners(living)
-	}
-	return living
-}
-
-func TestConsumerProtocolSimulation(t *testing.T) {
-	seeded.Each(t, 20, 300, func(t *testing.T, seed uint64) {
-		play(t, onDisk, func(s *scene) {
-			living := append(s.simulateConsumers(rand.New(rand.NewPCG(seed, 2))), s.reader("last", "a", "b", "c"))
-			for range consumerSession/time.Second + 10 {
-				s.converge(1, living...)
-				s.exclusiveOwners(living)
-			}
-			g, partitions := s.Group("g"), s.shapeOf("a").partitions+s.shapeOf("b").partitions+s.shapeOf("c").partitions
-			s.equal("state, members and owned partitions",
-				[]any{g.State, len(g.Members), len(s.exclusiveOwners(living))}, []any{Stable, len(living), partitions})
-
-			owners := s.exclusiveOwners(living)
-			s.crash()
-			s.converge(3, living...)
-			s.equal("the epoch and the owners survive a crash",
-				[]bool{s.Group("g").Generation == g.Generation, maps.Equal(owners, s.exclusiveOwners(living))}, "[true true]")
-			s.elapse(consumerSession)
-			s.hub.sweep()
-			s.equal("groups, memory and records at the end", []int{len(s.Groups()), s.memory, len(s.state.Records())}, "[0 0 0]")
-		})
 	})
 }
 

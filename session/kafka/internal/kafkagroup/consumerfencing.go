@@ -60,8 +60,11 @@ func (g *consumerGroup) checkCommit(id string, instance *string, epoch int32, of
 		since, held := m.heldSince(g.c.resolve(o.Partition))
 		return !held || epoch < since
 	}
-	if epoch > joinEpoch && (epoch == m.Epoch || epoch < m.Epoch && !slices.ContainsFunc(offsets, stale)) {
+	switch {
+	case epoch > joinEpoch && (epoch == m.Epoch || epoch < m.Epoch && !slices.ContainsFunc(offsets, stale)):
 		return 0
+	case m.Classic != nil:
+		return kafka.IllegalGeneration
 	}
 	return kafka.StaleMemberEpoch
 }

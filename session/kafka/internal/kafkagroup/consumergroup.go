@@ -1,6 +1,7 @@
 package kafkagroup
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -69,6 +70,8 @@ type consumerFields struct {
 	Epoch         int32 `json:"epoch"`
 	PreviousEpoch int32 `json:"previous_epoch"` // which the member still has if a response was lost
 	OldestEpoch   int32 `json:"oldest_epoch"`   // it has lost no partition since then; 0 before its first epoch
+
+	Classic *classicState `json:"classic,omitempty"` // nil with the consumer protocol
 }
 
 // subscription is what an assignor needs to know of a member.
@@ -95,16 +98,20 @@ func (s *consumerState) memory() int {
 	for _, name := range s.names() {
 		n += nameMemory + len(name)
 	}
+	if s.Classic != nil {
+		n += protocolMemory(s.Classic.Protocols)
+	}
 	return n + partitionMemory*(len(s.Assigned)+len(s.Revoking))
 }
 
 type consumerMember struct {
 	consumerState
-	target   assignment
-	record   broker.RecordID
-	expires  time.Time
-	revokeBy time.Time // valid while Revoking is not empty
-	warned   bool      // see ignoresCommit
+	target    assignment
+	record    broker.RecordID
+	expires   time.Time
+	revokeBy  time.Time // valid while Revoking is not empty
+	proceedBy time.Time // when a classic member must have joined or synced; zero if neither is due
+	warned    bool      // see ignoresCommit
 
 	// What this broker knows of the client; see hasRevoked.
 	informedOn *Connection // on which it last sent the assignment
@@ -113,18 +120,19 @@ type consumerMember struct {
 }
 
 func (m *consumerMember) deadline() time.Time {
-	if len(m.Revoking) > 0 && m.revokeBy.Before(m.expires) {
-		return m.revokeBy
+	deadline := m.expires
+	if len(m.Revoking) > 0 && m.revokeBy.Before(deadline) {
+		deadline = m.revokeBy
 	}
-	return m.expires
+	if m.Classic != nil && !m.proceedBy.IsZero() && m.proceedBy.Before(deadline) {
+		deadline = m.proceedBy
+	}
+	return deadline
 }
 
-// useConsumerProtocol converts a group without classic members. It keeps the offsets.
+// useConsumerProtocol changes the group's type, and keeps the offsets. Only upgrade converts members.
 func (g *group) useConsumerProtocol() *consumerGroup {
 	if g.consumers == nil {
-		for id := range g.invited {
-			g.withdrawInvitation(id)
-		}
 		g.state, g.protocolType, g.protocol = Empty, consumerProtocol, ""
 		g.consumers = &consumerGroup{
 			group: g, byID: map[string]*consumerMember{}, static: map[string]*consumerMember{},
@@ -134,15 +142,19 @@ func (g *group) useConsumerProtocol() *consumerGroup {
 	return g.consumers
 }
 
-// hasConsumers reports whether members use the consumer protocol. g may be nil.
+// hasConsumers reports whether g is a consumerGroup with members. g may be nil.
 func (g *group) hasConsumers() bool {
 	return g != nil && g.consumers != nil && len(g.consumers.byID) > 0
 }
 
 func (g *consumerGroup) keepAlive(m *consumerMember) {
 	previous := m.expires
-	m.expires = time.Now().Add(g.c.timing(g.id).SessionTimeout)
-	if m.expires.Before(previous) { // the group's timeout has been lowered
+	timeout := g.c.timing(g.id).SessionTimeout
+	if m.Classic != nil {
+		timeout = millis(m.Classic.SessionMillis)
+	}
+	m.expires = time.Now().Add(timeout)
+	if m.expires.Before(previous) { // the timeout has been lowered
 		g.setTimer()
 	}
 }
@@ -151,6 +163,7 @@ var (
 	errGroupFull = &kafka.Error{Code: kafka.GroupMaxSizeReached,
 		Text: "the group has reached its memory limit; use fewer members or topics, or raise kafka.coordinator_memory"}
 	errGroupNotStored = &kafka.Error{Code: kafka.CoordinatorNotAvailable, Text: "cannot store the group; check the free disk space"}
+	errUnknownMember  = &kafka.Error{Code: kafka.UnknownMemberID, Text: "the group has no such member; join again"}
 )
 
 // store changes a member, or adds one that has no state yet, if the new state can be stored.
@@ -234,7 +247,7 @@ func (g *consumerGroup) restore(stored consumerState, id broker.RecordID) {
 	g.apply(&consumerMember{record: id, target: stored.Assigned}, stored)
 }
 
-// advance removes the members whose session or revocation has timed out.
+// advance removes the members whose session or rebalance has timed out.
 func (g *consumerGroup) advance() {
 	now := time.Now()
 	for _, m := range g.byID {
@@ -248,7 +261,7 @@ func (g *consumerGroup) advance() {
 }
 
 func (g *consumerGroup) setTimer() {
-	deadlines := make([]time.Time, 0, len(g.byID))
+	deadlines := slices.AppendSeq(make([]time.Time, 0, len(g.byID)), maps.Values(g.invited))
 	for _, m := range g.byID {
 		deadlines = append(deadlines, m.deadline())
 	}
@@ -265,14 +278,14 @@ func (g *consumerGroup) identify(id string, instance *string) (*consumerMember, 
 	}
 	switch {
 	case m == nil:
-		return nil, kafka.Errorf(kafka.UnknownMemberID, "the group has no such member; join again")
+		return nil, errUnknownMember
 	case m.ID != id:
 		return nil, kafka.Errorf(kafka.FencedInstanceID, "another consumer has taken this group.instance.id; give each its own")
 	}
 	return m, nil
 }
 
-// expel is Coordinator.Leave for this protocol, in which only operators send that request.
+// expel is Coordinator.Leave for a consumerGroup. Operators and classic members send that request.
 func (g *consumerGroup) expel(id string, instance *string) (code int16) {
 	if instance != nil && id == "" && g.static[*instance] != nil {
 		id = g.static[*instance].ID

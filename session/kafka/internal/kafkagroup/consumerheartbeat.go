@@ -22,11 +22,6 @@ const (
 // next heartbeat releases some.
 const waitingInterval = 500 * time.Millisecond
 
-// ErrClassicMembers has the code with which Kafka refuses the protocol, so clients that can use both
-// fall back to the classic one.
-var ErrClassicMembers = &kafka.Error{Code: kafka.UnsupportedVersion,
-	Text: "cannot join with group.protocol=consumer: the group has members of the classic protocol; stop all of them first, or set group.protocol=classic"}
-
 // Pattern returns the pattern that applies to the sender of r, which names it only when it changes.
 func (c *Coordinator) Pattern(r *kmsg.ConsumerGroupHeartbeatRequest) string {
 	if r.SubscribedTopicRegex != nil {
@@ -109,6 +104,8 @@ func (c *Coordinator) sender(r *kmsg.ConsumerGroupHeartbeatRequest, owned owners
 	switch {
 	case r.MemberEpoch == pauseEpoch && r.InstanceID == nil && (m == nil || m.InstanceID == ""): // franz-go omits the ID
 		e = kafka.Errorf(kafka.InvalidRequest, "invalid heartbeat: only a static member can leave with epoch -2")
+	case e == nil && m.Classic != nil:
+		e = errUnknownMember
 	case e != nil, r.MemberEpoch < joinEpoch, r.MemberEpoch == m.Epoch:
 	case r.MemberEpoch == m.PreviousEpoch && owned != nil && owned.count(m.owned()) == len(owned): // it has missed a response
 	default:
@@ -119,8 +116,10 @@ func (c *Coordinator) sender(r *kmsg.ConsumerGroupHeartbeatRequest, owned owners
 
 func (c *Coordinator) admitConsumer(r *kmsg.ConsumerGroupHeartbeatRequest) (*consumerGroup, *consumerMember, *kafka.Error) {
 	switch known := c.groups[r.Group]; {
-	case known != nil && len(known.members) > 0:
-		return nil, nil, ErrClassicMembers
+	case known != nil && known.consumers == nil && known.state != Empty:
+		if e := known.upgrade(); e != nil {
+			return nil, nil, e
+		}
 	case known == nil && !c.fits(r.Group, objectMemory+len(r.Group)):
 		return nil, nil, errGroupFull
 	}
@@ -130,7 +129,7 @@ func (c *Coordinator) admitConsumer(r *kmsg.ConsumerGroupHeartbeatRequest) (*con
 	switch {
 	case same != nil && same.InstanceID != instance:
 		return nil, nil, kafka.Errorf(kafka.InvalidRequest, "invalid heartbeat: a member cannot change its group.instance.id")
-	case same == nil && predecessor != nil && predecessor.Epoch != pauseEpoch:
+	case same == nil && predecessor != nil && predecessor.Epoch != pauseEpoch && predecessor.Classic == nil: // a classic one stops silently
 		return nil, nil, kafka.Errorf(kafka.UnreleasedInstanceID,
 			"a member at %s still uses group.instance.id '%s'; stop it, or wait for its session timeout", predecessor.Host, instance)
 	}
@@ -144,6 +143,7 @@ func (m *consumerMember) updated(r *kmsg.ConsumerGroupHeartbeatRequest, client C
 		next.ID, next.InstanceID = cmp.Or(r.MemberID, rand.Text()), *cmp.Or(r.InstanceID, new(""))
 		next.ClientID, next.Host = client.shortID(), client.Host
 		next.Epoch, next.PreviousEpoch, next.subscription = joinEpoch, joinEpoch, subscription{}
+		next.Classic = nil
 	}
 	next.Rack = *cmp.Or(r.RackID, &next.Rack)
 	next.Assignor = *cmp.Or(r.ServerAssignor, &next.Assignor)

@@ -152,9 +152,7 @@ func (g *consumerGroup) reconcile(m *consumerMember, heard int32, revoked bool) 
 // surplus returns the partitions that the member must give up before it gets the group's epoch.
 func (m *consumerMember) surplus() assignment {
 	_, lost := m.Assigned.split(m.target.has)
-	lost = append(lost, m.Revoking...)
-	slices.SortFunc(lost, topicPartition.compare)
-	return lost
+	return newAssignment(append(lost, m.Revoking...))
 }
 
 // revocation is the first step. The member keeps its epoch, with which it can still commit. It

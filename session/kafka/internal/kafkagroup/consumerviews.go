@@ -40,15 +40,8 @@ func nullable(s string) *string {
 func (g *consumerGroup) describe(v *Group) {
 	v.Type, v.State, v.Protocol = ConsumerType, g.status(), cmp.Or(g.assignor, assignor.Default)
 	for _, m := range g.sorted() {
-		var classic kmsg.ConsumerMemberAssignment
-		for _, s := range m.owned().byTopic() {
-			classic.Topics = append(classic.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: s.Name, Partitions: s.Partitions})
-		}
-		v.Members = append(v.Members, Member{
-			ID: m.ID, InstanceID: nullable(m.InstanceID), ClientID: m.ClientID, Host: m.Host,
-			RebalanceMillis: m.RebalanceMillis, Assignment: classic.AppendTo(nil),
-			Protocols: []Protocol{{v.Protocol, (&kmsg.ConsumerMemberMetadata{Topics: m.names()}).AppendTo(nil)}},
-		})
+		metadata := kmsg.ConsumerMemberMetadata{Topics: m.names()}
+		v.Members = append(v.Members, m.asClassic(&classicState{Protocols: []Protocol{{v.Protocol, metadata.AppendTo(nil)}}}))
 	}
 }
 
@@ -62,7 +55,7 @@ func (a assignment) describe() (d kmsg.Assignment) {
 // DescribeConsumers fills in the description of d.Group, and returns the topics in its assignments.
 // After an error, clients try DescribeGroups.
 func (c *Coordinator) DescribeConsumers(d *kmsg.ConsumerGroupDescribeResponseGroup) (topics []string, _ *kafka.Error) {
-	const consumerMemberType = 1
+	const classicMemberType, consumerMemberType = 0, 1
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch known := c.groups[d.Group]; {
@@ -80,6 +73,9 @@ func (c *Coordinator) DescribeConsumers(d *kmsg.ConsumerGroupDescribeResponseGro
 			ClientID: m.ClientID, ClientHost: "/" + m.Host, MemberType: consumerMemberType,
 			SubscribedTopics: m.Topics, SubscribedTopicRegex: nullable(m.Pattern),
 			Assignment: m.Assigned.describe(), TargetAssignment: m.target.describe(),
+		}
+		if m.Classic != nil {
+			described.MemberType = classicMemberType
 		}
 		for _, t := range slices.Concat(described.Assignment.TopicPartitions, described.TargetAssignment.TopicPartitions) {
 			names[t.Topic] = true

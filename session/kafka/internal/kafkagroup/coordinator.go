@@ -1,7 +1,7 @@
 // Package kafkagroup coordinates Kafka consumer groups, and keeps their committed offsets. With the
 // classic protocol (group.go), the clients assign the partitions, so eager and cooperative rebalancing
-// are the same here. With the consumer protocol (consumergroup.go), the broker assigns them. The first
-// member of an empty group chooses its protocol.
+// are the same here. With the consumer protocol (consumergroup.go), the broker assigns them. It also does
+// so while a group has members of both (mixedgroup.go, conversion.go).
 //
 // Offsets and the members of each completed rebalance are records of the vhost's broker.State. A
 // group therefore continues without a rebalance after a restart or a failover. The caller checks

@@ -75,8 +75,11 @@ func (m *Member) Metadata(protocol string) (metadata []byte, supported bool) {
 }
 
 func (m *Member) memory() int {
-	n := objectMemory + len(m.ID) + len(m.ClientID) + len(m.Assignment)
-	for _, p := range m.Protocols {
+	return objectMemory + len(m.ID) + len(m.ClientID) + len(m.Assignment) + protocolMemory(m.Protocols)
+}
+
+func protocolMemory(protocols []Protocol) (n int) {
+	for _, p := range protocols {
 		n += len(p.Name) + len(p.Metadata)
 	}
 	return n
@@ -260,19 +263,17 @@ func (g *group) rebalance() {
 // advance applies the deadlines, completes the joining if possible, and sets the timer. It follows
 // every change of the members.
 func (g *group) advance() {
+	now := time.Now()
+	for id, deadline := range g.invited {
+		if !now.Before(deadline) {
+			g.withdrawInvitation(id)
+		}
+	}
 	if g.consumers != nil {
 		g.consumers.advance()
 		return
 	}
-	now := time.Now()
 	overdue := !now.Before(g.deadline)
-	maps.DeleteFunc(g.invited, func(id string, deadline time.Time) bool {
-		if now.Before(deadline) {
-			return false
-		}
-		g.account(-objectMemory)
-		return true
-	})
 	expired := g.drop(func(m *member) bool {
 		late := overdue && !m.synced // static members may miss a rebalance while they restart
 		if g.state == Preparing {

@@ -1,8 +1,10 @@
 package kafkagroup
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -39,10 +41,18 @@ type scene struct {
 	broker  *broker.Broker
 	saved   broker.Snapshot
 	limits  Limits
+	format  int // that all nodes of a cluster read; 0 for the newest
 
 	stopping chan struct{}
 	onWrite  atomic.Pointer[func()] // called before each change of the disk
 }
+
+type sharedFS struct {
+	*vfs.Faults
+	format int
+}
+
+func (fs sharedFS) ReadableFormat() int { return fs.format }
 
 var codecs = map[message.Encoding]message.Codec{message.AMQP: amqp.PropertyCodec{}}
 
@@ -81,7 +91,7 @@ func (s *scene) start() {
 		}
 		return nil
 	}}
-	s.broker, _, err = broker.Open(broker.Options{FS: fs, JournalDir: s.journal, Start: s.saved, Codecs: codecs})
+	s.broker, _, err = broker.Open(broker.Options{FS: sharedFS{fs, cmp.Or(s.format, math.MaxInt)}, JournalDir: s.journal, Start: s.saved, Codecs: codecs})
 	s.check(err)
 	hub, err := Open(s.broker, slog.New(slog.DiscardHandler), InitialDelay, s.limits)
 	s.check(err)

@@ -67,6 +67,10 @@ func (c *Coordinator) Join(r *kmsg.JoinGroupRequest, client Client, done func(*k
 	joiner := newMember(r, client)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if g := c.groups[r.Group]; g.hasConsumers() {
+		respond(g.consumers.joinClassic(r, &joiner))
+		return
+	}
 	m, code := c.admit(r, &joiner)
 	if code != 0 {
 		respond(joinError(r.MemberID, code))
@@ -78,11 +82,8 @@ func (c *Coordinator) Join(r *kmsg.JoinGroupRequest, client Client, done func(*k
 	switch {
 	case m != nil:
 		g.rejoin(m, joiner, r.Version, respond)
-	case r.MemberID == "" && r.InstanceID == nil && r.Version >= firstWithInvitation:
-		// A client that times out and retries would otherwise leave a member behind each time.
-		g.invited[joiner.ID] = time.Now().Add(millis(joiner.SessionMillis))
-		g.account(objectMemory)
-		respond(joinError(joiner.ID, kafka.MemberIDRequired))
+	case needsInvitation(r):
+		respond(g.invite(&joiner))
 	default:
 		g.withdrawInvitation(joiner.ID)
 		g.protocolType = r.ProtocolType
@@ -127,11 +128,6 @@ func newMember(r *kmsg.JoinGroupRequest, client Client) Member {
 // admit returns the member that joins again, or nil for a new one.
 func (c *Coordinator) admit(r *kmsg.JoinGroupRequest, joiner *Member) (m *member, code int16) {
 	g := c.groups[r.Group]
-	if g.hasConsumers() { // the response cannot give the reason
-		c.hub.log.Warn("cannot join with group.protocol=classic: the group has members of the consumer protocol; stop all of them first",
-			"group", g.id, "vhost", c.vhost, "host", joiner.Host)
-		return nil, kafka.InconsistentGroupProtocol
-	}
 	m = g.byInstance(r.InstanceID)
 	if r.MemberID != "" && (g == nil || r.InstanceID != nil || g.invited[r.MemberID].IsZero()) {
 		m, code = g.identify(r.MemberID, r.InstanceID)
@@ -152,6 +148,18 @@ func (c *Coordinator) admit(r *kmsg.JoinGroupRequest, joiner *Member) (m *member
 		return nil, kafka.GroupMaxSizeReached
 	}
 	return m, 0
+}
+
+// needsInvitation reports whether a client must first fetch its member ID. It would otherwise leave a
+// member behind each time that it times out and retries.
+func needsInvitation(r *kmsg.JoinGroupRequest) bool {
+	return r.MemberID == "" && r.InstanceID == nil && r.Version >= firstWithInvitation
+}
+
+func (g *group) invite(joiner *Member) *kmsg.JoinGroupResponse {
+	g.invited[joiner.ID] = time.Now().Add(millis(joiner.SessionMillis))
+	g.account(objectMemory)
+	return joinError(joiner.ID, kafka.MemberIDRequired)
 }
 
 func (g *group) withdrawInvitation(id string) bool {
@@ -197,6 +205,10 @@ func (c *Coordinator) Sync(r *kmsg.SyncGroupRequest, done func(*kmsg.SyncGroupRe
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	g := c.groups[r.Group]
+	if g.hasConsumers() {
+		done(g.consumers.syncClassic(r))
+		return
+	}
 	m, code := g.current(r.MemberID, r.InstanceID, r.Generation)
 	switch {
 	case code != 0:
@@ -250,6 +262,9 @@ func (c *Coordinator) Heartbeat(r *kmsg.HeartbeatRequest) (code int16) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	g := c.groups[r.Group]
+	if g.hasConsumers() {
+		return g.consumers.heartbeatClassic(r)
+	}
 	m, code := g.current(r.MemberID, r.InstanceID, r.Generation)
 	if code != 0 {
 		return code
@@ -266,12 +281,12 @@ func (c *Coordinator) Leave(group, memberID string, instance *string) (code int1
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	g := c.groups[group]
-	if g.hasConsumers() {
-		return g.consumers.expel(memberID, instance)
-	}
 	if g != nil && g.withdrawInvitation(memberID) {
 		g.advance()
 		return 0
+	}
+	if g.hasConsumers() {
+		return g.consumers.expel(memberID, instance)
 	}
 	if m := g.byInstance(instance); m != nil && memberID == "" {
 		memberID = m.ID

@@ -30,6 +30,7 @@ type record struct {
 	Protocol     string   `json:"protocol,omitempty"`
 	Leader       string   `json:"leader,omitempty"`
 	Members      []Member `json:"members,omitempty"`
+	Rebalance    bool     `json:"rebalance,omitempty"` // the leader has not assigned the partitions yet
 
 	UsesConsumerProtocol bool           `json:"consumer_protocol,omitempty"`
 	Consumer             *consumerState `json:"consumer,omitempty"`
@@ -69,19 +70,24 @@ func (g *group) replace(id *broker.RecordID, r record) bool {
 // forget deletes records. That fails only if the vhost is gone, and they with it.
 func (c *Coordinator) forget(ids ...broker.RecordID) { _, _ = c.state.Update(nil, ids...) }
 
-// save stores a group that is stable or empty.
+// save stores a group that is stable, empty or just downgraded.
 func (g *group) save() {
 	r := record{Kind: kindGroup, Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol}
 	r.UsesConsumerProtocol = g.consumers != nil
+	r.Rebalance = g.state == Preparing
 	for _, m := range g.members {
 		r.Leader, r.Members = g.leader.ID, append(r.Members, m.Member)
 	}
 	if !g.replace(&g.record, r) {
 		// Consumers must be able to continue on a full disk. After a restart they then join again,
 		// but the members of an earlier generation must not return.
-		g.c.forget(g.record)
-		g.record = 0
+		g.forgetRecord()
 	}
+}
+
+func (g *group) forgetRecord() {
+	g.c.forget(g.record)
+	g.record = 0
 }
 
 func (g *group) saveConsumer(id *broker.RecordID, s *consumerState) bool {
@@ -156,6 +162,13 @@ func (c *Coordinator) restore(r *record, id broker.RecordID) {
 		g.setOffset(p, o)
 		return
 	}
+	if r.Consumer != nil && len(g.members) > 0 {
+		if r.Consumer.Classic != nil { // a crash has interrupted an upgrade, so other members may be missing
+			c.forget(id)
+			return
+		}
+		g.forgetRecord()
+	}
 	// The group's earlier records remain if it has changed its protocol, or if a crash or damage has
 	// lost their deletion.
 	g.drop(func(*member) bool { return true })
@@ -182,5 +195,8 @@ func (c *Coordinator) restore(r *record, id broker.RecordID) {
 		if m.ID == r.Leader {
 			g.leader = m
 		}
+	}
+	if r.Rebalance {
+		g.rebalance()
 	}
 }
