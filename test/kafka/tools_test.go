@@ -14,7 +14,7 @@ type toolStep struct{ command, want string }
 
 var toolSteps = []toolStep{
 	{"topics --create --topic tools --partitions 2 --config retention.ms=3600000", `Created topic tools`},
-	{"console-producer --topic tools --property parse.key=true --property key.separator=: < k:a;k:b;k:c", `^$`},
+	{"console-producer --topic tools --reader-property parse.key=true --reader-property key.separator=: < k:a;k:b;k:c", `^$`},
 	{"topics --list", `(?m)^tools$`},
 	{"topics --describe --topic tools", `PartitionCount: 2.*retention.ms=3600000(?s:.*)Partition: 1\s+Leader: \d`},
 	{"get-offsets --topic tools", `^tools:0:3\ntools:1:0\n$`},
@@ -22,7 +22,7 @@ var toolSteps = []toolStep{
 	{"get-offsets --topic tools --time earliest-local", `^tools:0:0\ntools:1:0\n$`},
 	{"configs --alter --topic tools --add-config retention.bytes=50000000,segment.bytes=2097152", `Completed`},
 	{"configs --alter --topic tools --delete-config retention.ms", `Completed`},
-	{"console-consumer --topic tools --group tools --from-beginning --max-messages 2 --property print.key=true",
+	{"console-consumer --topic tools --group tools --from-beginning --max-messages 2 --formatter-property print.key=true",
 		`^k\ta\nk\tb\n`},
 	{"console-consumer --topic tools --partition 0 --offset 2 --max-messages 1", `^c\n`},
 	{"configs --describe --topic tools", `are:\n +retention.bytes=50000000 .*\n +segment.bytes=2097152 .*\n$`},
@@ -33,7 +33,7 @@ var toolSteps = []toolStep{
 	{"consumer-groups --reset-offsets --group tools --topic tools:0 --to-earliest --execute", `tools +tools +0 +0`},
 	{"consumer-groups --describe --group tools", `tools +tools +0 +0 +3 +3 `},
 	{"configs --alter --entity-type groups --entity-name tools --add-config consumer.session.timeout.ms=50000", `Completed`},
-	{"console-consumer --topic tools --group tools --max-messages 1 --consumer-property group.protocol=consumer", `^a\n`},
+	{"console-consumer --topic tools --group tools --max-messages 1 --command-property group.protocol=consumer", `^a\n`},
 	{"configs --describe --entity-type groups --entity-name tools", `consumer.session.timeout.ms=50000`},
 	{"consumer-groups --list --type consumer", `(?m)^tools +Consumer`},
 	{"consumer-groups --describe --group tools --state", `uniform +Empty +0`},

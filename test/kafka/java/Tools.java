@@ -5,13 +5,13 @@ import java.lang.reflect.InvocationTargetException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
-import org.apache.kafka.common.utils.Exit;
+import org.apache.kafka.common.utils.internals.Exit;
 
 /** Runs one Kafka tool for each line of standard input, and prints a NUL after each output. */
 public class Tools {
   static final Map<String, String> CLASSES = Map.ofEntries(
       Map.entry("topics", "org.apache.kafka.tools.TopicCommand"),
-      Map.entry("configs", "kafka.admin.ConfigCommand"),
+      Map.entry("configs", "org.apache.kafka.tools.ConfigCommand"),
       Map.entry("get-offsets", "org.apache.kafka.tools.GetOffsetShell"),
       Map.entry("console-producer", "org.apache.kafka.tools.ConsoleProducer"),
       Map.entry("console-consumer", "org.apache.kafka.tools.consumer.ConsoleConsumer"),
