@@ -86,6 +86,8 @@ func migrate(t *testing.T, target string) {
 	s.equal("the group with lag skips no record", offset("billing") <= consumed-deleted, true)
 	t.Logf("offset %d became %d, which is exactly %d", consumed, offset("billing"), consumed-deleted)
 
+	s.await("MirrorMaker has created its heartbeats topic", true, func() any { return must.Get(s.admin.ListTopics(s.ctx))(t).Has("heartbeats") })
+
 	old.produce(1, "late")
 	s.equal("the record after the aborted one", values(s.read(1, 0, 1)), "late")
 	s.equal("topics in Kafka", must.Get(old.admin.ListTopics(old.ctx))(t).Names(), "[orders orders.state]")
