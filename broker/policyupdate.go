@@ -146,6 +146,7 @@ func (u *PolicyUpdate) Apply() {
 			q.applyPolicies(v)
 			p.count()
 		}
+		v.acls.table.TopologyChanged()
 		b.federationChanged()
 	}
 }

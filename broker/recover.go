@@ -85,6 +85,7 @@ func (r *recovery) restore(s *Snapshot) error {
 		apply(change{Op: catalog.OpAddVHost, VHost: name})
 		apply(change{Op: catalog.OpVHostMeta, VHost: name, Meta: new(s.VHostMeta[name])})
 		apply(change{Op: catalog.OpVHostLimits, VHost: name, Limits: s.VHostLimits[name]})
+		apply(change{Op: catalog.OpCreateACLs, VHost: name, ACLs: s.ACLs[name]})
 	}
 	for _, p := range s.Parameters {
 		if t.vhosts[p.VHost] != nil {

@@ -129,6 +129,9 @@ func (t *topology) followUp(c *change) {
 		return
 	}
 	t.notifyFederation(c)
+	if v != nil {
+		v.acls.followUp(c)
+	}
 	for _, r := range c.Local.unbound {
 		if x := v.exchanges[r.Source]; x != nil && x.AutoDelete && t.b.routes.Sources(c.VHost, x.Name) == 0 {
 			t.mustCommit(&change{Op: catalog.OpDeleteExchange, VHost: c.VHost, Name: x.Name})
@@ -169,6 +172,9 @@ func (t *topology) apply(c *change) (err error) {
 	if v == nil && c.Op != catalog.OpUser && c.Op != catalog.OpGlobal && c.Op != catalog.OpAddVHost {
 		return fmt.Errorf("%s in vhost '%s': %w", c.Op, c.VHost, errNoVHost)
 	}
+	if v != nil {
+		v.acls.table.TopologyChanged() // first, because routing sees the change without the lock
+	}
 	c.Local.outcome = outcome{changed: true}
 	switch c.Op {
 	case catalog.OpUser:
@@ -195,6 +201,8 @@ func (t *topology) apply(c *change) (err error) {
 		c.Local.changed = t.parameters.Put(c.VHost, *c.Parameter)
 	case catalog.OpDeleteParameter:
 		c.Local.changed = t.parameters.Delete(c.VHost, *c.Parameter)
+	case catalog.OpCreateACLs, catalog.OpDeleteACLs:
+		err = v.acls.apply(c)
 	case catalog.OpVHostMeta:
 		v.meta = *c.Meta
 		v.traced.Store(c.Meta.Tracing)
@@ -272,6 +280,7 @@ func isPredeclared(name string) bool {
 func (t *topology) addVHost(name string) (err error) {
 	v := &VHost{name: name, exchanges: make(map[string]*liveExchange), queues: make(map[string]*Queue)}
 	v.topics = topics.New(name, topicQueues{v}, &t.arguments)
+	v.acls = &ACLs{b: t.b, v: v}
 	t.vhosts[name] = v
 	t.b.activity.exchanges.Add(&v.direct)
 	for _, x := range predeclared {

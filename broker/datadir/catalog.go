@@ -128,6 +128,9 @@ func (d *Dir) load(skipFile bool) (*source, error) {
 		if !own {
 			notice(definitionsFile + " was not written for this journal; queues are matched by name")
 			file.Topics = append(catalog.Topics, file.Topics...) // clients rely on the partition numbers
+			if len(file.ACLs) == 0 {
+				file.ACLs = catalog.ACLs // RabbitMQ exports none, and a lost Deny would open its topic
+			}
 			if len(file.Users.Users) == 0 {
 				file.Users = catalog.Users // or the start would create the default user
 			}

@@ -63,8 +63,8 @@ type Dir struct {
 
 	saves atomic.Uint64 // calls of Save
 
-	upgrading sync.Mutex // held by UpgradeFormat
-	format    int        // in node.json; guarded by upgrading
+	upgrading sync.Mutex        // held by raiseFormat
+	marker    dataformat.Marker // in node.json; guarded by upgrading
 
 	mu         sync.Mutex
 	unrecorded []Loss // losses that could not be written; guarded by mu
@@ -110,7 +110,7 @@ var errNoDefinitions = errors.New(definitionsFile +
 // nil. No file changes until the content of the directory has been accepted.
 func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 	log := cmp.Or(o.Log, slog.New(slog.DiscardHandler))
-	format, err := definitions.ReadFormat(d.FS, d.path(nodeFile))
+	marker, err := definitions.ReadMarker(d.FS, d.path(nodeFile))
 	if err != nil {
 		return nil, broker.Recovery{}, err
 	}
@@ -118,7 +118,7 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 	if err != nil {
 		return nil, broker.Recovery{}, err
 	}
-	if err := d.configure(&o, src, format); err != nil {
+	if err := d.configure(&o, src, marker); err != nil {
 		return nil, broker.Recovery{}, err
 	}
 	d.saved = src.sum
@@ -155,7 +155,10 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 		return nil, rec, fmt.Errorf("recover %s: %w", d.Path, err)
 	}
 	d.recordLosses(rec.Damaged, identity, log)
-	if format >= dataformat.Catalog && src.noCatalog && !src.absent {
+	if err := d.markRecoveredACLs(b); err != nil {
+		log.Error("cannot raise the data format; an earlier release would ignore the Kafka ACLs", "error", err)
+	}
+	if marker.Format >= dataformat.Catalog && src.noCatalog && !src.absent {
 		src.notices = append(src.notices, catalogFile+" is missing; "+definitionsFile+" is used instead")
 	}
 	if src.absent && rec.Queues > 0 {
@@ -175,11 +178,12 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 	return b, rec, nil
 }
 
-func (d *Dir) configure(o *broker.Options, src *source, format int) error {
-	d.format = format
+func (d *Dir) configure(o *broker.Options, src *source, marker dataformat.Marker) error {
+	d.marker = marker
+	o.EnableACLs = d.enableACLs
 	// A later format needs no call from the broker: Open and backups raise it, and the cluster version
 	// keeps older releases out in between.
-	if format < dataformat.StreamRecords {
+	if marker.Format < dataformat.StreamRecords {
 		o.UpgradeFormat = d.UpgradeFormat
 	}
 	if o.FS == nil {
@@ -189,7 +193,7 @@ func (d *Dir) configure(o *broker.Options, src *source, format int) error {
 	AddDefaultVHost(&o.Start)
 	d.id = cmp.Or(o.Start.Directory, rand.Text())
 	o.Login.SaltKey = d.id // random, lasting and never shown to clients
-	return d.openTier(o, format)
+	return d.openTier(o)
 }
 
 // AddDefaultVHost adds RabbitMQ's default vhost to definitions that have no vhost.
@@ -198,22 +202,6 @@ func AddDefaultVHost(s *broker.Snapshot) {
 		s.VHosts = []string{"/"}
 		s.VHostMeta = map[string]broker.VHostMeta{"/": {Description: "Default virtual host"}}
 	}
-}
-
-// UpgradeFormat raises the format in node.json as far as all readers allow. In a cluster, that limit
-// can rise after Open.
-func (d *Dir) UpgradeFormat() error {
-	d.upgrading.Lock()
-	defer d.upgrading.Unlock()
-	format := min(d.wantedFormat(), vfs.ReadableFormat(d.FS))
-	if d.format >= format {
-		return nil
-	}
-	if err := definitions.SetFormat(d.FS, d.path(nodeFile), format); err != nil {
-		return err
-	}
-	d.format = format
-	return nil
 }
 
 // keepReplaced keeps a definitions.json that is not used, because the next save overwrites it.

@@ -10,14 +10,12 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/cluster/replica"
-	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/offload"
-	"github.com/firemq/firemq/internal/vfs"
 )
 
 // openTier reads the index of offloaded segments. Without it, recovery would take them for lost.
-func (d *Dir) openTier(o *broker.Options, format int) error {
-	index, err := offload.OpenIndex(o.FS, d.Path, format >= dataformat.Offloading)
+func (d *Dir) openTier(o *broker.Options) error {
+	index, err := offload.OpenIndex(o.FS, d.Path, d.marker.RequiresIndex())
 	if d.rebuilt != nil {
 		index, err = d.rebuilt, nil
 	}
@@ -32,17 +30,6 @@ func (d *Dir) openTier(o *broker.Options, format int) error {
 	return nil
 }
 
-// mayOffload can wait for a cluster to raise its version.
-func (d *Dir) mayOffload() error {
-	if cluster, ok := d.FS.(*replica.FS); ok && cluster.RequestFormat != nil {
-		cluster.RequestFormat(dataformat.Offloading)
-	}
-	if vfs.ReadableFormat(d.FS) < dataformat.Offloading {
-		return errors.New("a cluster node is down or runs an older release; start and upgrade all nodes")
-	}
-	return nil
-}
-
 // recordOffloaded raises the format after the index exists, because that format requires one.
 func (d *Dir) recordOffloaded(files []offload.File) error {
 	index := d.Tier.Index
@@ -53,17 +40,6 @@ func (d *Dir) recordOffloaded(files []offload.File) error {
 		return err
 	}
 	return index.Add(files)
-}
-
-// wantedFormat returns the oldest format that can store the directory.
-func (d *Dir) wantedFormat() int {
-	if d.Tier == nil { // before Open
-		return dataformat.Current
-	}
-	if head, _ := d.Tier.Index.Head(); head.Log != "" {
-		return dataformat.Offloading
-	}
-	return dataformat.Current
 }
 
 type memoryFile struct{ *bytes.Reader }

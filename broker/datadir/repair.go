@@ -38,14 +38,14 @@ func (d *Dir) Inspect(o broker.Options) (Report, error) {
 }
 
 func (d *Dir) inspect(o broker.Options, skipFile bool) (r Report, src *source, err error) {
-	format, err := definitions.ReadFormat(d.FS, d.path(nodeFile))
+	marker, err := definitions.ReadMarker(d.FS, d.path(nodeFile))
 	if err != nil {
 		return r, nil, err
 	}
 	if src, err = d.load(skipFile); err != nil {
 		return r, nil, err
 	}
-	if err := d.configure(&o, src, format); err != nil {
+	if err := d.configure(&o, src, marker); err != nil {
 		return r, nil, err
 	}
 	if r.Inspection, err = broker.Inspect(o); errors.Is(err, broker.ErrDefinitions) {

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/firemq/firemq/broker/definitions"
-	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/offload"
 	"github.com/firemq/firemq/internal/vfs"
 )
@@ -26,11 +25,11 @@ func (d *Dir) planIndex(opt IndexRepair) (steps []string, _ error) {
 	if opt.InBucket == nil && !opt.DiscardOffloaded {
 		return nil, nil
 	}
-	format, err := definitions.ReadFormat(d.FS, d.path(nodeFile))
+	marker, err := definitions.ReadMarker(d.FS, d.path(nodeFile))
 	if err != nil {
 		return nil, err
 	}
-	stored, err := offload.OpenIndex(d.FS, d.Path, format >= dataformat.Offloading)
+	stored, err := offload.OpenIndex(d.FS, d.Path, marker.RequiresIndex())
 	damaged := errors.Is(err, offload.ErrDamaged)
 	rebuilt := offload.NewIndex(vfs.NewMem(), "/")
 	switch {
@@ -44,7 +43,7 @@ func (d *Dir) planIndex(opt IndexRepair) (steps []string, _ error) {
 	case opt.DiscardOffloaded:
 		return nil, errors.New(`the index of offloaded stream segments is intact and was not discarded; if the bucket is lost, ` +
 			`start the broker with a new one, and run "firemq ctl bucket take-over" and "firemq ctl acknowledge-losses"`)
-	case format > 0 && format < dataformat.Offloading: // it has never offloaded
+	case marker.Format > 0 && !marker.RequiresIndex(): // it has never offloaded
 		return nil, nil
 	}
 	absent, err := d.absentSegments(opt, stored)

@@ -26,6 +26,11 @@ func (m *importer) apply(policies *broker.PolicyUpdate, r *broker.Review) error 
 	if e := policies.Review(r); e != nil {
 		return e
 	}
+	if len(m.acls) > 0 {
+		if e := broker.EnableACLs(m.b); e != nil {
+			return e
+		}
+	}
 	var errs []error
 	note := func(err error) {
 		if err != nil {
@@ -37,14 +42,6 @@ func (m *importer) apply(policies *broker.PolicyUpdate, r *broker.Review) error 
 			errs = append(errs, e)
 		}
 	}
-	m.deriveSCRAM()
-	users := m.b.Users()
-	var changed []string
-	for _, u := range m.newUsers {
-		_, err := users.PutUser(u)
-		note(err)
-		changed = append(changed, u.Name)
-	}
 	for _, v := range slices.Sorted(maps.Keys(m.newVHosts)) {
 		m.b.AddVHost(v)
 		refused(m.b.ChangeVHostMeta(v, func(old *broker.VHostMeta) {
@@ -52,6 +49,18 @@ func (m *importer) apply(policies *broker.PolicyUpdate, r *broker.Review) error 
 				change(old)
 			}
 		}))
+	}
+	// No user and no permission may exist without the Deny that limits it.
+	if err := m.createACLs(); err != nil {
+		return err
+	}
+	m.deriveSCRAM()
+	users := m.b.Users()
+	var changed []string
+	for _, u := range m.newUsers {
+		_, err := users.PutUser(u)
+		note(err)
+		changed = append(changed, u.Name)
 	}
 	for _, p := range m.permissions {
 		note(users.ImportPermissions(p))

@@ -44,6 +44,7 @@ type file struct {
 	Exchanges        []api.ExchangeDefinition   `json:"exchanges"`
 	Bindings         []api.BindingDefinition    `json:"bindings"`
 	KafkaTopics      []api.KafkaTopicDefinition `json:"kafka_topics,omitempty"`
+	KafkaACLs        []api.KafkaACL             `json:"kafka_acls,omitempty"`
 	FireMQ           *own                       `json:"firemq,omitempty"`
 }
 
@@ -137,6 +138,9 @@ func Encode(w io.Writer, s *broker.Snapshot) error {
 	if len(s.Topics) > 0 {
 		slices.SortFunc(s.Topics, func(a, b broker.TopicDef) int { return compare(a.VHost, b.VHost, a.Name, b.Name) })
 		listOf(d, topicsSection, s.Topics, topicOf)
+	}
+	if len(s.ACLs) > 0 {
+		listOf(d, aclsSection, storedACLs(s), as)
 	}
 	d.object("firemq")
 	d.value("journal_position", s.Position)
@@ -248,7 +252,8 @@ func Decode(p []byte) (broker.Snapshot, error) {
 	for _, t := range f.KafkaTopics {
 		s.Topics = append(s.Topics, topicDef(t))
 	}
-	return s, nil
+	err := f.acls(&s)
+	return s, err
 }
 
 // maxBytes is more than the topology of any broker takes: a larger file is something else.
@@ -286,38 +291,42 @@ func CheckFormat(fsys vfs.FS, path string) error {
 
 // ReadFormat returns the format in node.json, or 0 if there is no such file. A newer format is refused.
 func ReadFormat(fsys vfs.FS, path string) (int, error) {
+	marker, err := ReadMarker(fsys, path)
+	return marker.Format, err
+}
+
+// ReadMarker is ReadFormat for the whole file. Its type is internal to FireMQ.
+func ReadMarker(fsys vfs.FS, path string) (dataformat.Marker, error) {
 	p, err := vfs.ReadFile(fsys, path, maxBytes)
 	if errors.Is(err, fs.ErrNotExist) {
-		return 0, nil
+		return dataformat.Marker{}, nil
 	}
 	if err != nil {
-		return 0, fmt.Errorf("read %s: %w", path, err)
+		return dataformat.Marker{}, fmt.Errorf("read %s: %w", path, err)
 	}
-	var n struct {
-		Format int `json:"format"`
-	}
+	var n dataformat.Marker
 	if err := json.Unmarshal(p, &n); err != nil || n.Format < 1 {
-		return 0, fmt.Errorf("%s has no format version: this is not a FireMQ data directory, or the file is damaged; choose another with --data", path)
+		return dataformat.Marker{}, fmt.Errorf("%s has no format version: this is not a FireMQ data directory, or the file is damaged; choose another with --data", path)
 	}
 	if n.Format == dataformat.ClusterNode || n.Format == dataformat.LegacyClusterNode {
-		return 0, errors.New("the data directory belongs to a cluster node; start it with its cluster settings")
+		return dataformat.Marker{}, errors.New("the data directory belongs to a cluster node; start it with its cluster settings")
 	}
 	if n.Format > dataformat.Newest {
-		return 0, fmt.Errorf("the data directory has format %d and this version reads up to %d: start the newer version that wrote it", n.Format, dataformat.Newest)
+		return dataformat.Marker{}, fmt.Errorf("the data directory has format %d and this version reads up to %d: start the newer version that wrote it", n.Format, dataformat.Newest)
 	}
-	return n.Format, nil
+	return n, nil
 }
 
 // WriteFormat records the current format in node.json, after which older releases refuse the
 // directory.
 func WriteFormat(fsys vfs.FS, path string) error {
-	stored, _ := ReadFormat(fsys, path) // an unreadable file is replaced
-	return SetFormat(fsys, path, max(stored, min(Format, vfs.ReadableFormat(fsys))))
+	stored, _ := ReadMarker(fsys, path) // an unreadable file is replaced
+	return WriteMarker(fsys, path, stored.Raise(min(Format, vfs.ReadableFormat(fsys))))
 }
 
-// SetFormat is WriteFormat for a given format.
-func SetFormat(fsys vfs.FS, path string, format int) error {
-	content := fmt.Appendf(nil, "{\"format\":%2d}\n", format) // of the same length for all formats
+// WriteMarker is WriteFormat for a given content.
+func WriteMarker(fsys vfs.FS, path string, marker dataformat.Marker) error {
+	content := marker.Encode()
 	err := vfs.WriteFile(fsys, path, content)
 	if !vfs.Full(err) {
 		return err

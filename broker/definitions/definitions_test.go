@@ -148,7 +148,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 	for content, want := range map[string]string{
 		`{"format": 3}`:  "belongs to a cluster node",
 		`{"format": 6}`:  "belongs to a cluster node",
-		`{"format": 12}`: "has format 12 and this version reads up to 11",
+		`{"format": 13}`: "has format 13 and this version reads up to 12",
 		`{}`:             "has no format version",
 		`x`:              "has no format version",
 	} {

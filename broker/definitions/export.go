@@ -87,6 +87,7 @@ func exportParts(b *broker.Broker, vhosts []string, named bool) (d api.VHostPart
 			t.VHost, t.ID = label, 0
 			d.KafkaTopics = append(d.KafkaTopics, topicOf(&t))
 		}
+		d.KafkaACLs = append(d.KafkaACLs, exportACLs(b, vhost, label)...)
 	}
 	d.Queues, d.Exchanges, d.Bindings = orEmpty(d.Queues), orEmpty(d.Exchanges), orEmpty(d.Bindings)
 	return d

@@ -9,6 +9,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/policy"
+	"github.com/firemq/firemq/internal/acl"
 	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/mgmt/api"
@@ -71,13 +72,17 @@ func Import(b *broker.Broker, document []byte, o ImportOptions) (api.ImportRepor
 	case !o.DryRun:
 		err = m.apply(policies, o.Review)
 	}
-	return api.ImportReport{Warnings: orEmpty(m.warnings), Notes: orEmpty(m.notes), Objects: map[string]int{
+	objects := map[string]int{
 		"users": len(m.newUsers), "vhosts": len(m.newVHosts), "permissions": len(m.permissions),
 		"topic_permissions": len(m.topics), "global_parameters": len(m.globals), "policies": len(m.policies),
 		"vhost_limits": len(m.limits), "exchanges": len(m.exchanges), "queues": len(m.queues), "bindings": len(m.bindings),
 		"shovels": m.countLinks(linkdef.ComponentShovel), "federation_upstreams": m.countLinks(linkdef.ComponentUpstream),
 		"federation_upstream_sets": m.countLinks(linkdef.ComponentUpstreamSet),
-	}}, err
+	}
+	for _, list := range m.acls {
+		objects[aclsSection] += len(list)
+	}
+	return api.ImportReport{Warnings: orEmpty(m.warnings), Notes: orEmpty(m.notes), Objects: objects}, err
 }
 
 // newVHost is what a file says of a vhost: each is one change.
@@ -110,6 +115,7 @@ type importer struct {
 	queues      []inVHost[broker.QueueDeclare]
 	bindings    []route.Binding
 	kafkaTopics []broker.TopicDef
+	acls        map[string][]*acl.ACL // by vhost
 }
 
 type inVHost[T any] struct {
@@ -218,6 +224,7 @@ func (m *importer) read(doc jsonobject.Object) {
 	m.section(doc, "queues", m.readQueue)
 	m.section(doc, "bindings", m.readBinding)
 	m.section(doc, topicsSection, m.readTopic)
+	m.section(doc, aclsSection, m.readACL)
 }
 
 func (m *importer) readUsers(doc jsonobject.Object) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -25,9 +26,6 @@ const IndexFile = offload.Dir + "/" + offload.HeadFile
 // IsIndex reports whether a file belongs to that index.
 func IsIndex(name string) bool { return name == IndexFile || path.Ext(name) == offload.LogSuffix }
 
-// FormatWithoutIndex returns the FormatFile of a copy that has the offloaded segments as files.
-func FormatWithoutIndex() []byte { return fmt.Appendf(nil, "{\"format\":%d}\n", dataformat.Current) }
-
 // IncludeOffloaded replaces the index of a snapshot with the segments that it lists. Write downloads
 // them until ctx ends. store may be nil if there are none.
 func (s *Snapshot) IncludeOffloaded(ctx context.Context, store ranged.Getter) error {
@@ -42,7 +40,11 @@ func (s *Snapshot) IncludeOffloaded(ctx context.Context, store ranged.Getter) er
 	if err != nil {
 		return err
 	}
-	o := &offloaded{ctx: ctx, store: store, index: index, local: local}
+	marker, err := s.readMarker(local[FormatFile])
+	if err != nil {
+		return fmt.Errorf("read %s: %w", FormatFile, err)
+	}
+	o := &offloaded{ctx: ctx, store: store, index: index, local: local, marker: marker}
 	if store == nil && o.size() > 0 {
 		return errors.New("streams have offloaded segments, but no bucket is configured")
 	}
@@ -52,6 +54,15 @@ func (s *Snapshot) IncludeOffloaded(ctx context.Context, store ranged.Getter) er
 	})
 	s.offloaded, s.Release = o, sync.OnceFunc(s.Release)
 	return nil
+}
+
+func (s *Snapshot) readMarker(f replica.File) (marker dataformat.Marker, err error) {
+	var content bytes.Buffer
+	if err := s.Send(f, 0, &content); err != nil {
+		return marker, err
+	}
+	err = json.Unmarshal(content.Bytes(), &marker)
+	return marker, err
 }
 
 // readIndex uses the snapshot's own files, because the broker's index may have changed since.
@@ -74,10 +85,11 @@ func (s *Snapshot) readIndex(files map[string]replica.File) (*offload.Listing, e
 
 // offloaded is the part of an archive that comes from the bucket.
 type offloaded struct {
-	ctx   context.Context
-	store ranged.Getter
-	index *offload.Listing
-	local map[string]replica.File
+	ctx    context.Context
+	store  ranged.Getter
+	index  *offload.Listing
+	local  map[string]replica.File
+	marker dataformat.Marker
 }
 
 // segments omits those with a complete local file, as recovery does. The names include the directory.
@@ -137,7 +149,7 @@ func (o *offloaded) writeTo(archive *archiveWriter) error {
 			return err
 		}
 	}
-	return archive.add(FormatFile, FormatWithoutIndex())
+	return archive.add(FormatFile, o.marker.WithoutIndex().Encode())
 }
 
 func (o *offloaded) downloads() iter.Seq[*download] {

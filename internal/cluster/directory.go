@@ -54,18 +54,23 @@ func newMemberID() uint64 { return 1 + rand.Uint64()>>1 }
 
 // readFormat returns 0 for a directory without a format file.
 func readFormat(dir string) (int, error) {
-	var node struct{ Format int }
+	marker, err := readMarker(dir)
+	return marker.Format, err
+}
+
+func readMarker(dir string) (dataformat.Marker, error) {
+	var node dataformat.Marker
 	content, err := os.ReadFile(filepath.Join(dir, formatFile))
 	if err == nil {
 		err = json.Unmarshal(content, &node)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return 0, fmt.Errorf("read %s: %w", filepath.Join(dir, formatFile), err)
+		return dataformat.Marker{}, fmt.Errorf("read %s: %w", filepath.Join(dir, formatFile), err)
 	}
 	if node.Format > max(Format, dataformat.Newest) {
-		return 0, fmt.Errorf("%w: %s has format %d", errTooNew, dir, node.Format)
+		return dataformat.Marker{}, fmt.Errorf("%w: %s has format %d", errTooNew, dir, node.Format)
 	}
-	return node.Format, nil
+	return node, nil
 }
 
 func (h home) writeFormat(format int) error {
@@ -77,15 +82,17 @@ func (h home) writeFormat(format int) error {
 
 // dataFormat returns the format that the replicated files need. It consults both files that show
 // offloading, because damage may have taken one of them.
-func (d *disk) dataFormat() int {
-	var node struct{ Format int }
+func (d *disk) dataFormat() dataformat.Marker {
+	var node dataformat.Marker
 	f, _ := d.store.Lookup(formatFile)
 	content, _ := vfs.ReadFile(d.fs, d.store.Path(f), f.Size)
-	json.Unmarshal(content, &node)
-	if _, indexed := d.store.Lookup(offload.Dir + "/" + offload.HeadFile); indexed || node.Format == dataformat.Offloading {
-		return dataformat.Offloading
+	if json.Unmarshal(content, &node) != nil || node.Format > dataformat.Newest {
+		node = dataformat.Marker{}
 	}
-	return dataformat.Current
+	if _, indexed := d.store.Lookup(offload.Dir + "/" + offload.HeadFile); indexed {
+		return node.Raise(dataformat.Offloading)
+	}
+	return node.Raise(dataformat.Current)
 }
 
 func exists(dir, name string) bool {
@@ -139,7 +146,7 @@ func (n *Node) claimDirectory() error {
 		s := d.durable
 		s.Membership = n.configuredMembers().with(member{Name: id.Name, Address: n.cfg.Peers[id.Name], ID: id.ID, Voter: true})
 		s.Membership.Converting = true
-		s.Membership.Version = dataformat.ClusterVersion(d.dataFormat())
+		s.Membership.Version = dataformat.ClusterVersion(d.dataFormat().Format)
 		if _, err := writeState(h.fs, h.dir, s); err != nil {
 			return err
 		}

@@ -33,18 +33,20 @@ const (
 
 // report is what a node tells its peers about itself.
 type report struct {
-	Name       string            `json:"name"`
-	ID         uint64            `json:"id"`
-	Process    string            `json:"process"`           // random for each start
-	Cluster    string            `json:"cluster,omitempty"` // empty before the node has joined
-	Peers      []string          `json:"peers"`             // names in --cluster-peers, sorted
-	Membership membership        `json:"membership"`
-	MaxVersion int               `json:"max_version"`
-	Stalled    bool              `json:"stalled,omitempty"`
-	Lag        map[uint64]uint64 `json:"lag,omitempty"` // by member ID; from the leader
-	Log        status.Log        `json:"log"`
-	Damaged    int               `json:"damaged,omitempty"`
-	Resources  status.Resources  `json:"resources"`
+	Name       string     `json:"name"`
+	ID         uint64     `json:"id"`
+	Process    string     `json:"process"`           // random for each start
+	Cluster    string     `json:"cluster,omitempty"` // empty before the node has joined
+	Peers      []string   `json:"peers"`             // names in --cluster-peers, sorted
+	Membership membership `json:"membership"`
+	MaxVersion int        `json:"max_version"`
+	// Founding is the version with which the node would found a cluster. Earlier releases use MaxVersion.
+	Founding  int               `json:"founding_version,omitempty"`
+	Stalled   bool              `json:"stalled,omitempty"`
+	Lag       map[uint64]uint64 `json:"lag,omitempty"` // by member ID; from the leader
+	Log       status.Log        `json:"log"`
+	Damaged   int               `json:"damaged,omitempty"`
+	Resources status.Resources  `json:"resources"`
 	availability
 
 	// Since cluster version 3.

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -137,7 +138,7 @@ func planFounding(listed membership, peers map[string]report, listened bool) (cl
 		}
 		x.ID, x.Voter = peer.ID, true
 		founders = founders.with(x)
-		founders.Version = min(founders.Version, peer.MaxVersion)
+		founders.Version = min(founders.Version, cmp.Or(peer.Founding, peer.MaxVersion))
 	}
 	switch {
 	case len(missing) > 0:

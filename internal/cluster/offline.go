@@ -11,7 +11,6 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/firemq/firemq/internal/cluster/replica"
-	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/offload"
 	"github.com/firemq/firemq/internal/vfs"
 )
@@ -37,16 +36,16 @@ func Init(dir string) error {
 		return err
 	}
 	defer lock.Close()
-	format, err := readFormat(dir)
+	marker, err := readMarker(dir)
 	switch {
 	case err != nil:
 		return err
 	case IsMember(dir):
 		return fmt.Errorf("data directory %s belongs to a cluster already", dir)
-	case format == 0:
+	case marker.Format == 0:
 		return fmt.Errorf("data directory %s has no data to convert; a new cluster needs no init", dir)
 	}
-	if _, err := offload.OpenIndex(vfs.OS{}, dir, format >= dataformat.Offloading); err != nil { // a cluster cannot rebuild it
+	if _, err := offload.OpenIndex(vfs.OS{}, dir, marker.RequiresIndex()); err != nil { // a cluster cannot rebuild it
 		return fmt.Errorf("%w; first run: firemq repair --data %s --bucket URL", err, dir)
 	}
 	if err := setAsideRecovered(dir); err != nil {
@@ -280,7 +279,7 @@ func Recover(dir string) (warnings []string, err error) {
 			return nil, err
 		}
 	}
-	if err := osHome(dir).writeFormat(d.dataFormat()); err != nil {
+	if err := vfs.WriteFile(vfs.OS{}, filepath.Join(dir, formatFile), d.dataFormat().Encode()); err != nil {
 		return nil, err
 	}
 	if len(warnings) > 0 {

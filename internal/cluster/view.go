@@ -146,6 +146,7 @@ func (n *Node) address(name string) string {
 func (n *Node) report() report {
 	r := report{
 		Name: n.cfg.Name, Process: n.process, Peers: slices.Sorted(maps.Keys(n.cfg.Peers)), MaxVersion: maxVersion,
+		Founding:     n.cfg.defaultVersion(),
 		availability: n.availability(), Stalled: n.stalled.Load(), Resources: n.cfg.Resources(),
 		AutoJoin: n.cfg.AutoJoin, Copy: n.copyProgress(), AwaitsStop: n.awaitsStop.holds(), MayStop: n.mayStop.holds(),
 	}

@@ -31,12 +31,12 @@ func (h *History) Restore(ctx context.Context, p *Point, dir string, o RestoreOp
 		if err := vfs.CheckSpace(vfs.OS{}, dir, written.Size()); err != nil {
 			return fmt.Errorf("%w; restore to a larger volume", err)
 		}
-		err := h.checkDataFormat(ctx, p)
+		marker, err := h.checkDataFormat(ctx, p)
 		if err == nil {
 			err = h.Download(ctx, written, vfs.OS{}, t.Path, o.Progress)
 		}
 		if err == nil && written != p {
-			err = lowerFormat(t)
+			err = writeMarker(t, marker.WithoutIndex())
 		}
 		if isUnusable(err) {
 			return fmt.Errorf("%w; %s", err, advice)
@@ -58,31 +58,30 @@ func (h *History) Restore(ctx context.Context, p *Point, dir string, o RestoreOp
 	})
 }
 
-func lowerFormat(t *backup.Target) error {
+func writeMarker(t *backup.Target, marker dataformat.Marker) error {
 	path, err := t.Path(backup.FormatFile)
 	if err != nil {
 		return err
 	}
-	return vfs.WriteFile(vfs.OS{}, path, backup.FormatWithoutIndex())
+	return vfs.WriteFile(vfs.OS{}, path, marker.Encode())
 }
 
 // checkDataFormat refuses a point that this release could download but not open.
-func (h *History) checkDataFormat(ctx context.Context, p *Point) error {
+func (h *History) checkDataFormat(ctx context.Context, p *Point) (node dataformat.Marker, err error) {
 	content, err := h.readSmall(ctx, p.files[backup.FormatFile])
 	if err != nil {
-		return err
+		return node, err
 	}
-	var node struct{ Format int }
 	if err := json.Unmarshal(content, &node); err != nil {
-		return fmt.Errorf("%w: its %s is malformed", errInvalid, backup.FormatFile)
+		return node, fmt.Errorf("%w: its %s is malformed", errInvalid, backup.FormatFile)
 	}
 	if node.Format > dataformat.Newest {
-		return fmt.Errorf("the data has format %d, and this release reads up to %d; use the release that wrote it", node.Format, dataformat.Newest)
+		return node, fmt.Errorf("the data has format %d, and this release reads up to %d; use the release that wrote it", node.Format, dataformat.Newest)
 	}
-	if _, indexed := p.files[backup.IndexFile]; !indexed && node.Format >= dataformat.Offloading {
-		return fmt.Errorf("%w: %w", errInvalid, offload.ErrDamaged)
+	if _, indexed := p.files[backup.IndexFile]; !indexed && node.RequiresIndex() {
+		return node, fmt.Errorf("%w: %w", errInvalid, offload.ErrDamaged)
 	}
-	return nil
+	return node, nil
 }
 
 // takeOver repeats p as the newest point. That point is foreign to the previous owner, which then

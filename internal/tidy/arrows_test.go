@@ -24,6 +24,7 @@ var arrows = map[string][]string{
 	"internal/tlsnames":   {},
 	"internal/testca":     {},
 	"internal/dataformat": {},
+	"internal/acl":        {},
 	"internal/phash2":     {},
 	"internal/pins":       {},
 
@@ -61,7 +62,7 @@ var arrows = map[string][]string{
 	"broker/policy":                 {"internal/dedup", "broker/pattern", "broker/queue", "frames/table"},
 	"broker/auth":                   {"broker/pattern", "internal/forwarded"},
 	"internal/jsonobject":           {"frames/table"},
-	"broker/definitions":            {"internal/dataformat", "internal/linkdef", "broker", "internal/jsonobject", "mgmt/api", "broker/auth", "broker/policy", "broker/queue", "frames/table", "internal/vfs", "route"},
+	"broker/definitions":            {"internal/acl", "internal/dataformat", "internal/linkdef", "broker", "internal/jsonobject", "mgmt/api", "broker/auth", "broker/policy", "broker/queue", "frames/table", "internal/vfs", "route"},
 	"route":                         {"internal/dedup", "frames/table", "internal/phash2", "internal/prefetch"},
 	"journal":                       {"internal/pins", "internal/monotonic", "internal/vfs", "pool", "internal/prefetch", "internal/procs"},
 	"internal/flow":                 {"internal/procs"},
@@ -90,7 +91,8 @@ var arrows = map[string][]string{
 		"broker/queue", "internal/dataformat", "internal/frames/kafka",
 	},
 	"broker/internal/base":   {"frames/table"},
-	"broker/internal/access": {"broker/auth", "broker/internal/base"},
+	"broker/internal/guard":  {"broker/internal/base", "broker/internal/observe", "internal/acl"},
+	"broker/internal/access": {"internal/acl", "broker/internal/guard", "broker/auth", "broker/internal/base"},
 	"broker/internal/commit": {"broker/internal/base", "internal/procs"},
 	"broker/internal/browse": {
 		"broker/internal/base", "broker/internal/stream", "broker/internal/streams", "broker/internal/transcode",
@@ -99,14 +101,14 @@ var arrows = map[string][]string{
 	"broker/internal/observe": {"broker/internal/base", "broker/internal/headers", "broker/message", "frames/table"},
 	"broker/internal/stats":   {"broker/internal/base", "broker/internal/stream", "broker/queue", "frames/table"},
 	"broker/internal/catalog": {
-		"broker/auth", "broker/internal/topics", "broker/policy", "frames/table", "internal/dataformat", "route",
+		"internal/acl", "broker/auth", "broker/internal/topics", "broker/policy", "frames/table", "internal/dataformat", "route",
 	},
 	"broker/internal/unacked":    {"broker/queue"},
 	"broker/internal/queuestate": {"broker/internal/store", "broker/queue"},
 	"broker/internal/timers":     {},
 	"broker/internal/inventory":  {},
 	"broker": {
-		"broker/internal/transcode", "broker/internal/compact", "broker/internal/streams", "broker/internal/topics",
+		"internal/acl", "broker/internal/guard", "broker/internal/transcode", "broker/internal/compact", "broker/internal/streams", "broker/internal/topics",
 		"internal/monotonic", "internal/dataformat", "internal/urgency",
 		"broker/internal/stream", "internal/frames/chunk", "internal/frames/amqp10", "internal/frames/kafka",
 		"internal/flow", "broker/internal/headers", "broker/internal/readahead", "broker/internal/store",
@@ -174,7 +176,7 @@ var arrows = map[string][]string{
 	"mgmt/internal/stats":    {"internal/monotonic", "broker", "session/kafka", "mgmt/api"},
 	"mgmt/internal/metrics":  {"internal/admission", "internal/frames/stream", "mgmt/api", "broker", "broker/queue", "internal/cluster/status", "session/kafka", "journal", "mgmt/internal/jsonview", "mgmt/internal/stats", "pool"},
 	"mgmt": {
-		"internal/admission", "internal/listeners", "internal/monotonic",
+		"internal/acl", "internal/admission", "internal/listeners", "internal/monotonic",
 		"session/mqtt", "session/kafka", "internal/frames/kafka",
 		"internal/linkdef", "broker/definitions", "broker/pattern", "internal/jsonobject",
 		"mgmt/internal/httpd", "mgmt/internal/jsonview", "mgmt/internal/metrics", "mgmt/internal/stats",
@@ -201,7 +203,7 @@ var arrows = map[string][]string{
 	"bench/plot":    {},
 	"bench/paired":  {"frames/table", "internal/testca", "bench", "bench/plot", "internal/ports", "internal/procgroup", "frames/amqp", "internal/frames/mqtt"},
 	"bench/profile": {"bench", "server"},
-	"cmd/firemq":    {"internal/offload", "broker/policy", "internal/apiclient", "internal/listeners", "cmd/firemq/internal/console", "cmd/firemq/internal/migrate", "internal/linkdef", "internal/backup", "internal/bucket", "internal/points", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/nodefiles", "cmd/firemq/internal/rabbitmqadmin", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
+	"cmd/firemq":    {"internal/acl", "internal/offload", "broker/policy", "internal/apiclient", "internal/listeners", "cmd/firemq/internal/console", "cmd/firemq/internal/migrate", "internal/linkdef", "internal/backup", "internal/bucket", "internal/points", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/nodefiles", "cmd/firemq/internal/rabbitmqadmin", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
 
 	"cmd/firemq/internal/console": {},
 	"cmd/firemq/internal/migrate": {

@@ -701,6 +701,7 @@ type VHostParts struct {
 	Bindings   []BindingDefinition  `json:"bindings"`
 
 	KafkaTopics []KafkaTopicDefinition `json:"kafka_topics,omitempty"` // RabbitMQ ignores them
+	KafkaACLs   []KafkaACL             `json:"kafka_acls,omitempty"`
 }
 
 // KafkaTopicDefinition is a Kafka topic with its partitions in order.

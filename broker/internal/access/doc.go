@@ -2,7 +2,7 @@
 //
 // The broker has one Authenticator, which turns credentials into a User. Each connection has one
 // Rights, which takes that user's permissions from the user store, a token's scopes or an external
-// backend. Package auth has the store and the backends' interfaces.
+// backend. Package auth has the store and the backends' interfaces. Kafka's ACLs apply on top of all three.
 //
 // Invariants:
 //   - The package takes no lock of the broker. A check may wait for a backend, so its caller must

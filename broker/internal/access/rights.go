@@ -36,6 +36,7 @@ type Rights struct {
 	epoch    uint64
 	renewals uint64 // counts new tokens and resets of the backend's decisions
 	token    tokenState
+	acls     aclState
 }
 
 // Unrestricted is a user without a name that has every permission. It is for the broker's own
@@ -45,6 +46,7 @@ var Unrestricted = &User{new(auth.User)}
 // Init prepares the rights of a user. Call Load next, unless the user is Unrestricted.
 func (r *Rights) Init(logins *Authenticator, client Client, info *base.ConnInfo, u *User) {
 	*r = Rights{logins: logins, client: client, info: info, user: u, unrestricted: u == Unrestricted}
+	r.acls.table = &noACLs
 	if u.FromBackend() {
 		r.backend = newBackendRights(u.user)
 	}
@@ -55,7 +57,7 @@ func (r *Rights) Load() *base.Error {
 	u := r.user.user
 	r.epoch = r.logins.users.Epoch()
 	access, ok := r.logins.users.AccessOf(u, r.info.VHost)
-	if !ok && r.backend == nil {
+	if !ok && r.backend == nil && !r.Guard().OpensVHost() {
 		return r.Refusal(auth.Operation{})
 	}
 	if u.HasExpiry() {
@@ -81,7 +83,9 @@ func (r *Rights) FromStore() bool { return r.user.user.FromStore() }
 func (r *Rights) CheckProtocol() *base.Error { return r.checkProtocol(r.user.user) }
 
 // Version changes whenever a permission may have changed.
-func (r *Rights) Version() uint64 { return r.logins.users.Epoch() + r.renewals }
+func (r *Rights) Version() uint64 {
+	return r.logins.users.Epoch() + r.renewals + r.acls.table.Version()
+}
 
 // OnQueue returns an operation on a queue.
 func OnQueue(right auth.Right, name string) auth.Operation {
@@ -100,6 +104,14 @@ func OnTopic(right auth.Right, exchange, key string) auth.Operation {
 
 // Permits reports whether the user may perform op. It does not keep the strings of op.
 func (r *Rights) Permits(op auth.Operation) bool {
+	if op.Resource == auth.VHost {
+		return r.Guard().OpensVHost() || r.Grants(op)
+	}
+	return r.Grants(op) && r.Denial(op) == nil
+}
+
+// Grants is Permits without the ACLs.
+func (r *Rights) Grants(op auth.Operation) bool {
 	switch {
 	case r.unrestricted:
 		return true
@@ -126,6 +138,9 @@ func (r *Rights) Allow(op auth.Operation) *base.Error {
 func (r *Rights) Refusal(op auth.Operation) *base.Error { return r.refusal(op, false) }
 
 func (r *Rights) refusal(op auth.Operation, undecided bool) *base.Error {
+	if e := r.Denial(op); e != nil {
+		return e
+	}
 	vhost, user := r.info.VHost, r.user.Name()
 	resource := base.ExchangeName(op.Name, vhost)
 	switch op.Resource {

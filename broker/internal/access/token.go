@@ -49,7 +49,7 @@ func (r *Rights) Refresh(u *auth.User) *base.Error {
 	}
 	if u.FromToken() {
 		access, ok := r.logins.users.AccessOf(u, r.info.VHost)
-		if !ok {
+		if !ok && !r.Guard().OpensVHost() {
 			return base.Errorf(base.NotAllowed, "the new token has no scope for vhost '%s'", r.info.VHost)
 		}
 		r.access = r.fillVariables(access)

@@ -3,10 +3,12 @@ package catalog
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"github.com/firemq/firemq/broker/internal/topics"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/acl"
 	"github.com/firemq/firemq/route"
 )
 
@@ -33,6 +35,8 @@ const (
 	OpGlobal          = "global"
 	OpPutParameter    = "parameter.put"
 	OpDeleteParameter = "parameter.delete"
+	OpCreateACLs      = "acl.create" // since format 12, like the next
+	OpDeleteACLs      = "acl.delete"
 )
 
 // Change is one topology change. Its JSON form is the body of a topology record. L is the state
@@ -56,6 +60,7 @@ type Change[L any] struct {
 
 	Parameter *Parameter `json:"parameter,omitempty"`
 	Paused    bool       `json:"paused,omitempty"`
+	ACLs      []*acl.ACL `json:"acls,omitempty"`
 
 	Topic *topics.Def `json:"topic,omitempty"` // with the partitions to add
 	Index int         `json:"index,omitempty"` // of the first added partition
@@ -127,7 +132,8 @@ func Decode[L any](record []byte) (*Change[L], error) {
 		}
 	case c.Op == OpVHostMeta && c.Meta == nil,
 		(c.Op == OpPutParameter || c.Op == OpDeleteParameter) && c.Parameter == nil,
-		c.Op == OpExtendTopic && c.Topic == nil:
+		c.Op == OpExtendTopic && c.Topic == nil,
+		slices.Contains(c.ACLs, nil):
 		return nil, fmt.Errorf("topology record '%s' without its content", c.Op)
 	}
 	return c, nil

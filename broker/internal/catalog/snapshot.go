@@ -5,6 +5,7 @@ import (
 
 	"github.com/firemq/firemq/broker/internal/topics"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/acl"
 	"github.com/firemq/firemq/route"
 )
 
@@ -33,6 +34,7 @@ type Snapshot struct {
 	Queues      []QueueDef
 	Bindings    []route.Binding
 	Topics      []topics.Def
+	ACLs        map[string][]*acl.ACL // by vhost
 
 	// Warnings describe the unsupported contents of a document. Recovery logs them.
 	Warnings []string

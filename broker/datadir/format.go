@@ -1,0 +1,72 @@
+package datadir
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/definitions"
+	"github.com/firemq/firemq/internal/cluster/replica"
+	"github.com/firemq/firemq/internal/dataformat"
+	"github.com/firemq/firemq/internal/vfs"
+)
+
+// UpgradeFormat raises the format in node.json as far as all readers allow. In a cluster, that limit
+// can rise after Open.
+func (d *Dir) UpgradeFormat() error {
+	return d.raiseFormat(min(d.wantedFormat(), vfs.ReadableFormat(d.FS)))
+}
+
+// wantedFormat returns the oldest format that can store the directory's messages.
+func (d *Dir) wantedFormat() int {
+	if d.Tier == nil { // before Open
+		return dataformat.Current
+	}
+	if head, _ := d.Tier.Index.Head(); head.Log != "" {
+		return dataformat.Offloading
+	}
+	return dataformat.Current
+}
+
+func (d *Dir) raiseFormat(format int) error {
+	d.upgrading.Lock()
+	defer d.upgrading.Unlock()
+	marker := d.marker.Raise(format)
+	if marker == d.marker {
+		return nil
+	}
+	if err := definitions.WriteMarker(d.FS, d.path(nodeFile), marker); err != nil {
+		return err
+	}
+	d.marker = marker
+	return nil
+}
+
+// requestFormat can wait for a cluster to raise its version.
+func (d *Dir) requestFormat(format int) error {
+	if cluster, ok := d.FS.(*replica.FS); ok && cluster.RequestFormat != nil {
+		cluster.RequestFormat(format)
+	}
+	if vfs.ReadableFormat(d.FS) < format {
+		return errors.New("a cluster node is down or runs an older release; start and upgrade all nodes")
+	}
+	return nil
+}
+
+func (d *Dir) mayOffload() error { return d.requestFormat(dataformat.Offloading) }
+
+func (d *Dir) enableACLs() error {
+	if err := d.requestFormat(dataformat.ACLs); err != nil {
+		return err
+	}
+	return d.raiseFormat(dataformat.ACLs)
+}
+
+// markRecoveredACLs covers the ACLs of an edited definitions.json, and a node.json that was lost.
+func (d *Dir) markRecoveredACLs(b *broker.Broker) error {
+	hasACLs := func(vhost string) bool { return broker.ACLsOf(b, vhost).Len() > 0 }
+	if !slices.ContainsFunc(b.VHosts(), hasACLs) {
+		return nil
+	}
+	return d.enableACLs()
+}
