@@ -101,6 +101,9 @@ func endpoints() []endpoint {
 		{path: "/kafka/transactions", level: member, get: listKafkaTransactions},
 		{path: "/kafka/transactions/{vhost}", level: vhostReader, get: listKafkaTransactions},
 		{path: "/kafka/transactions/{vhost}/{name}", write: vhostUser, delete: abortKafkaTransaction},
+		{path: "/kafka/acls", level: administrator, get: listKafkaACLs},
+		{path: "/kafka/acls/{vhost}", level: administrator, write: administrator, large: true, get: listKafkaACLs, post: createKafkaACLs},
+		{path: "/kafka/acls/{vhost}/delete", write: administrator, large: true, post: deleteKafkaACLs},
 
 		{path: "/mqtt/sessions", level: member, get: listMQTTSessions},
 		{path: "/mqtt/sessions/{vhost}", level: vhostReader, get: listMQTTSessions},
@@ -114,7 +117,7 @@ func endpoints() []endpoint {
 		{path: "/bindings/{vhost}/e/{exchange}/{type}/{destination}/{props}", level: vhostUser, write: vhostUser, get: getBinding, delete: deleteBinding},
 
 		{path: "/vhosts", level: member, get: listVHosts},
-		{path: "/vhosts/{vhost}", level: administrator, write: administrator, get: getVHost, put: putVHost, delete: deleteVHost, destructive: onDelete},
+		{path: "/vhosts/{vhost}", level: administrator, write: administrator, get: getVHost, put: putVHost, delete: withoutDeniedTopics("delete it", deleteVHost), destructive: onDelete},
 		{path: "/vhosts/{vhost}/deletion/protection", write: administrator, post: protectVHost(true), delete: protectVHost(false)},
 		{path: "/vhosts/{vhost}/start/{node}", write: administrator, post: startVHost},
 		{path: "/vhost-limits", level: member, get: listVHostLimits},
@@ -144,7 +147,7 @@ func endpoints() []endpoint {
 		{path: "/global-parameters/{name}", level: policymaker, write: policymaker, get: getGlobal, put: putGlobal, delete: deleteGlobal},
 		{path: "/cluster-name", level: member, write: administrator, get: getClusterName, put: putClusterName},
 
-		{path: "/backup", write: administrator, post: postBackup},
+		{path: "/backup", write: administrator, post: withoutDeniedTopics("download a backup", postBackup)},
 		{path: "/bucket", level: monitoring, get: getBucket},
 		{path: "/bucket/sync", write: administrator, post: syncBucket},
 		{path: "/bucket/take-over", write: administrator, post: takeOverBucket},

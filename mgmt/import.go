@@ -26,6 +26,9 @@ func importVHost(r *request) error {
 }
 
 func (r *request) importInto(vhost string) error {
+	if err := r.requireNoDeniedTopics("import definitions"); err != nil {
+		return err
+	}
 	p := r.PostBody()
 	if kind := string(r.Request.Header.ContentType()); strings.HasPrefix(kind, "multipart/form-data") {
 		var err error

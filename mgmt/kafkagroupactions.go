@@ -9,7 +9,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/acl"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
@@ -19,7 +19,7 @@ import (
 // These actions need the same permissions as DeleteGroups and OffsetCommit in the Kafka protocol.
 
 func deleteKafkaGroup(r *request) error {
-	err := r.changeKafkaGroup(auth.Configure, func(_ *broker.Conn, groups *kafka.Coordinator) error {
+	err := r.changeKafkaState(acl.Delete, acl.Group, func(_ *broker.Conn, groups *kafka.Coordinator) error {
 		return r.groupFailure(groups.Delete(r.vars["name"]))
 	})
 	if err != nil {
@@ -31,7 +31,7 @@ func deleteKafkaGroup(r *request) error {
 // resetKafkaOffsets responds with the old and new offsets, so that a mistake can be undone.
 func resetKafkaOffsets(r *request) error {
 	var resets []api.KafkaReset
-	err := r.changeKafkaGroup(auth.Read, func(c *broker.Conn, groups *kafka.Coordinator) error {
+	err := r.changeKafkaState(acl.Read, acl.Group, func(c *broker.Conn, groups *kafka.Coordinator) error {
 		// A reset of nothing checks the group, before a search by time reads the disk.
 		err := r.groupFailure(groups.Reset(r.vars["name"], nil))
 		if err != nil {
@@ -74,20 +74,16 @@ func describeResets(committed, requested []kafka.GroupOffset) (resets []api.Kafk
 	return resets
 }
 
-func (r *request) changeKafkaGroup(right auth.Right, change func(*broker.Conn, *kafka.Coordinator) error) error {
-	return r.changeKafkaState(right, "group", r.s.groupPermission(r.vars["name"]), change)
-}
-
-// changeKafkaState checks a permission on a name, runs change, and waits until it is durable.
-func (r *request) changeKafkaState(right auth.Right, noun, name string, change func(*broker.Conn, *kafka.Coordinator) error) error {
+// changeKafkaState checks an operation on the name in the path, runs change, and waits until it is durable.
+func (r *request) changeKafkaState(op acl.Operation, resource acl.Resource, change func(*broker.Conn, *kafka.Coordinator) error) error {
 	hub := r.s.kafkaHub()
 	if hub == nil {
 		return r.unavailable(errLeaderChanged.Error())
 	}
 	var state *broker.State
 	err := r.act(func(c *broker.Conn) error {
-		if !c.MayUseQueue(right, name) {
-			return notAuthorised("Access refused.").because(fmt.Sprintf("%s access to %s '%s' refused", right, noun, name))
+		if e := broker.RightsOf(c).Admit(r.s.kafkaRequest(op, resource, r.vars["name"])); e != nil {
+			return refusal(e)
 		}
 		state = new(c.State())
 		return change(c, hub.Coordinator(r.vars["vhost"], *state))
@@ -164,8 +160,9 @@ func (r *request) partitionsOf(c *broker.Conn, topics []string, b body) (found [
 		return nil, badRequest("the group reads several topics; name the topic of the partition")
 	}
 	for _, name := range topics {
-		if !c.MayUseQueue(auth.Read, name) { // precedes every error that reveals whether the topic exists
-			return nil, notAuthorised("Access refused.").because(fmt.Sprintf("read access to topic '%s' refused", name))
+		// This precedes every error that reveals whether the topic exists.
+		if e := broker.RightsOf(c).Admit(r.s.kafkaRequest(acl.Read, acl.Topic, name)); e != nil {
+			return nil, refusal(e)
 		}
 		t := c.KafkaTopic(name)
 		if t == nil {
@@ -178,8 +175,8 @@ func (r *request) partitionsOf(c *broker.Conn, topics []string, b body) (found [
 			if stream == nil || single && i != only {
 				continue
 			}
-			if t.Foreign(i) && !c.MayUseQueue(auth.Read, stream.Name()) {
-				return nil, refusal(c.CheckQueueRead(stream.Name()))
+			if e := broker.RightsOf(c).AdmitPartition(acl.Read, stream.Name(), t.Foreign(i)); e != nil {
+				return nil, refusal(e)
 			}
 			found = append(found, kafka.GroupOffset{Partition: kafka.GroupPartition{Topic: name, Index: int32(i)}, Stream: stream})
 		}

@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/acl"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 	"github.com/firemq/firemq/mgmt/internal/stats"
@@ -29,18 +29,14 @@ func (r *request) withKafkaGroups(respond func([]stats.KafkaGroup) error) error 
 	var groups []stats.KafkaGroup
 	name, stream := r.vars["name"], r.query("stream")
 	for _, vhost := range r.visible() {
-		var c *broker.Conn
-		if !r.seesAll() {
-			var e *broker.Error
-			c, e = r.s.opt.Broker.ActFor(broker.UserOf(r.user), vhost)
-			if e != nil {
-				continue // the vhost or the user's access to it has just been removed
-			}
-			defer c.Close()
+		v := r.kafkaViewer(vhost)
+		if v == nil {
+			continue
 		}
-		wantGroup := func(id string) bool { return (name == "" || id == name) && revealed(c, r.s.groupPermission(id)) }
+		defer v.close()
+		wantGroup := func(id string) bool { return (name == "" || id == name) && v.sees(acl.Group, id) }
 		wantPartition := func(topic, queue string, foreign bool) bool {
-			return (stream == "" || queue == stream) && revealed(c, topic) && (!foreign || revealed(c, queue))
+			return (stream == "" || queue == stream) && v.sees(acl.Topic, topic) && (!foreign || v.sees(acl.Topic, queue))
 		}
 		for _, g := range stats.KafkaGroups(r.s.opt.Broker, hub, vhost, wantGroup, wantPartition) {
 			if g.PartitionCount > 0 || stream == "" {
@@ -72,20 +68,6 @@ func (r *request) includeKafkaGroups(q *broker.Queue, c *broker.QueueCounts) (me
 	c.Consumers += p.Members
 	c.Stream.MaxLag = max(c.Stream.MaxLag, p.Lag(&c.Stream.StreamStats))
 	return p.Members
-}
-
-// revealed applies the rule of the Kafka protocol, where any permission on a name reveals it. A nil c
-// sees everything.
-func revealed(c *broker.Conn, name string) bool {
-	return c == nil || c.MayUseQueue(auth.Read, name) || c.MayUseQueue(auth.Write, name) || c.MayUseQueue(auth.Configure, name)
-}
-
-// groupPermission returns the name that a pattern must match for a Kafka group.
-func (s *Server) groupPermission(group string) string {
-	if s.opt.KafkaPermissionPrefixes {
-		return kafka.GroupPrefix + group
-	}
-	return group
 }
 
 // viewKafkaGroup builds the rows of a group only if the response has them.

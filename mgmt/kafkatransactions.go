@@ -6,22 +6,26 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/acl"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 	"github.com/firemq/firemq/session/kafka"
 )
 
-// openTransactions lists the open Kafka transactions of a vhost. It hides the names on which c has
-// no permission, unless c is nil.
-func (s *Server) openTransactions(hub *kafka.Hub, vhost string, c *broker.Conn) (list []api.KafkaTransaction) {
-	state, exists := s.opt.Broker.State(vhost)
+// visibleTransactions lists the open Kafka transactions of a vhost, with the names that the user may see.
+func (r *request) visibleTransactions(hub *kafka.Hub, vhost string) (list []api.KafkaTransaction) {
+	v := r.kafkaViewer(vhost)
+	if v == nil {
+		return nil
+	}
+	defer v.close()
+	state, exists := r.s.opt.Broker.State(vhost)
 	if !exists {
 		return nil
 	}
 	for _, t := range hub.Coordinator(vhost, state).Transactions(true) {
-		if !revealed(c, s.transactionPermission(t.ID)) {
+		if !v.sees(acl.TransactionalID, t.ID) {
 			continue
 		}
 		view := api.KafkaTransaction{
@@ -29,12 +33,12 @@ func (s *Server) openTransactions(hub *kafka.Hub, vhost string, c *broker.Conn) 
 			Groups: []string{}, Partitions: []api.KafkaTransactionPartition{},
 		}
 		for _, group := range t.Groups() {
-			if revealed(c, s.groupPermission(group)) {
+			if v.sees(acl.Group, group) {
 				view.Groups = append(view.Groups, group)
 			}
 		}
 		for _, p := range t.Partitions() {
-			if revealed(c, p.Topic) {
+			if v.sees(acl.Topic, p.Topic) {
 				view.Partitions = append(view.Partitions, api.KafkaTransactionPartition{Topic: p.Topic, Partition: p.Index, Stream: p.Stream.Name()})
 			}
 		}
@@ -42,27 +46,6 @@ func (s *Server) openTransactions(hub *kafka.Hub, vhost string, c *broker.Conn) 
 		list = append(list, view)
 	}
 	return list
-}
-
-// transactionPermission is groupPermission for a transactional ID.
-func (s *Server) transactionPermission(id string) string {
-	if s.opt.KafkaPermissionPrefixes {
-		return kafka.TransactionPrefix + id
-	}
-	return id
-}
-
-// visibleTransactions is openTransactions for the user of a request.
-func (r *request) visibleTransactions(hub *kafka.Hub, vhost string) []api.KafkaTransaction {
-	if r.seesAll() {
-		return r.s.openTransactions(hub, vhost, nil)
-	}
-	c, e := r.s.opt.Broker.ActFor(broker.UserOf(r.user), vhost)
-	if e != nil {
-		return nil // the vhost or the user's access to it has just been removed
-	}
-	defer c.Close()
-	return r.s.openTransactions(hub, vhost, c)
 }
 
 func listKafkaTransactions(r *request) error {
@@ -81,7 +64,7 @@ func listKafkaTransactions(r *request) error {
 // abortKafkaTransaction needs the permission with which a Kafka client could fence the producer.
 func abortKafkaTransaction(r *request) error {
 	id := r.vars["name"]
-	err := r.changeKafkaState(auth.Write, "transactional ID", r.s.transactionPermission(id), func(_ *broker.Conn, c *kafka.Coordinator) error {
+	err := r.changeKafkaState(acl.Write, acl.TransactionalID, func(_ *broker.Conn, c *kafka.Coordinator) error {
 		t, _ := c.Transaction(id)
 		switch e := c.AbortTransaction(id, t.Producer); {
 		case e == nil:

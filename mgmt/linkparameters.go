@@ -25,7 +25,7 @@ func (r *request) putLink(component string, value any) error {
 	if err != nil {
 		return badRequestf("Validation failed\n\n%s\n", err)
 	}
-	if !r.user.HasTag(tagAdministrator) {
+	if r.ownsLinks() {
 		p.Owner = r.user.Name
 	}
 	if component == linkdef.ComponentUpstream && p.Owner != "" && (r.user.FromToken() || r.user.FromBackend()) {
@@ -47,7 +47,7 @@ func (r *request) putLink(component string, value any) error {
 
 func (r *request) checkLinkURI(uri *linkdef.URI) error {
 	admin := r.user.HasTag(tagAdministrator)
-	asOwner := uri.Local && !uri.HasLogin && !admin
+	asOwner := uri.Local && !uri.HasLogin && r.ownsLinks()
 	switch {
 	case uri.ReadsFiles() && !admin:
 		return notAuthorised("Only administrators may use the broker's files in a shovel or upstream URI")

@@ -36,11 +36,13 @@ func accepts(l net.Listener, local *net.TCPAddr) bool {
 }
 
 // connect opens the request's vhost with the permissions of its user.
-func (r *request) connect() (*broker.Conn, *broker.Error) {
+func (r *request) connect() (*broker.Conn, *broker.Error) { return r.connectTo(r.vars["vhost"]) }
+
+func (r *request) connectTo(vhost string) (*broker.Conn, *broker.Error) {
 	if r.user == owner {
-		return r.s.opt.Broker.Administer(r.vars["vhost"])
+		return r.s.opt.Broker.Administer(vhost)
 	}
-	return r.s.opt.Broker.ActFor(broker.UserOf(r.user), r.vars["vhost"])
+	return broker.ActFrom(r.s.opt.Broker, broker.UserOf(r.user), vhost, r.client())
 }
 
 // creator names the user who gets all permissions in a new vhost, or "" for nobody. The commands

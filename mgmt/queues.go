@@ -17,7 +17,7 @@ import (
 func (r *request) queues() []*broker.Queue {
 	var all []*broker.Queue
 	for _, v := range r.scope() {
-		all = concat(all, r.s.opt.Broker.Queues(v))
+		all = concat(all, r.describableQueues(v))
 	}
 	return all
 }

@@ -426,7 +426,7 @@ func (r *request) authorise(need level) error {
 			return notAuthorised("Not administrator user")
 		}
 	}
-	return nil
+	return r.checkQueueInPath()
 }
 
 // opens says whether the user may open the vhost.

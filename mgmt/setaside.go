@@ -7,7 +7,6 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/linkdef"
 )
 
@@ -53,7 +52,7 @@ func setAside(r *request) error {
 
 // mayRead reports whether the user may consume a queue, and therefore reject its messages.
 func (r *request) mayRead(vhost, queue string) bool {
-	c, e := r.s.opt.Broker.ActFor(broker.UserOf(r.user), vhost)
+	c, e := r.connectTo(vhost)
 	if e != nil {
 		return false
 	}

@@ -21,7 +21,7 @@ func listSuperStreams(r *request) error {
 		for _, ref := range b.ExchangeRefs(vhost) {
 			x := ref.View()
 			partitions, ok := b.SuperStream(&x)
-			if ok {
+			if ok && !r.hidesTopic(vhost, x.Name) {
 				all = append(all, superStream{vhost, x.Name, partitions})
 			}
 		}
@@ -36,7 +36,7 @@ func getSuperStream(r *request) error {
 		return missing
 	}
 	partitions, ok := r.s.opt.Broker.SuperStream(&x)
-	if !ok {
+	if !ok || r.hidesTopic(x.VHost, x.Name) {
 		return missing
 	}
 	s := superStream{x.VHost, x.Name, partitions}

@@ -20,7 +20,7 @@ func (x *ctl) kafkaVerbs() []*cobra.Command {
 	abort := x.verb("abort-kafka-transaction ID", "Abort the open transaction of a transactional ID, and fence its producer", func(a []string) error {
 		return x.change("DELETE", api.Path(kafkaTransactionsPath, x.vhost, a[0]), nil, "Kafka transaction %s aborted", printable(a[0]))
 	})
-	return []*cobra.Command{x.resetKafkaOffsetsVerb(), remove, abort}
+	return append([]*cobra.Command{x.resetKafkaOffsetsVerb(), remove, abort}, x.kafkaACLVerbs()...)
 }
 
 var kafkaTransactionColumns = []column{{"NAME", "name"}, {"AGE-MS", "age"}, {"TIMEOUT-MS", "timeout"}, {"PARTITIONS", "partition_count"}}

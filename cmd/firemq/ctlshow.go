@@ -146,6 +146,7 @@ var lists = map[string]struct {
 	"stream-publishers": {"stream/publishers", true, streamPublisherColumns},
 	"super-streams":     {superStreamsPath, true, superStreamColumns},
 	"kafka-groups":      {kafkaGroupsPath, true, kafkaGroupColumns},
+	"kafka-acls":        {kafkaACLsPath, true, kafkaACLColumns},
 
 	"kafka-transactions": {kafkaTransactionsPath, true, kafkaTransactionColumns},
 	"exchanges": {"exchanges", true, []column{{"NAME", "name"}, {"TYPE", "type"}, {"DURABLE", "durable"}, {"AUTO-DELETE", "auto_delete"},
@@ -180,7 +181,7 @@ var lists = map[string]struct {
 // listNames are the kinds of objects in the order of the manual.
 var listNames = []string{"queues", "exchanges", "bindings", "connections", "channels", "consumers", "users", "vhosts", "policies", "permissions", "shovels",
 	"federation-links", "upstreams", "upstream-sets",
-	"streams", "stream-consumers", "stream-publishers", "super-streams", "kafka-groups", "kafka-transactions",
+	"streams", "stream-consumers", "stream-publishers", "super-streams", "kafka-groups", "kafka-transactions", "kafka-acls",
 	"topic-permissions", "user-limits", "vhost-limits", "mqtt-sessions"}
 
 func (x *ctl) showVerbs() []*cobra.Command {

@@ -1,4 +1,5 @@
 // Users, vhosts, policies and definitions.
+import { aclsOfUser, kafkaACLs } from "./acls.js";
 import { call, del, get, path, put } from "./api.js";
 import { anchor, badge, button, bytes, card, download, facts, fill, h, heading, link, num, objectFacts, rate, table, toast, withTabs } from "./dom.js";
 import { federation } from "./federation.js";
@@ -19,7 +20,7 @@ export function admin(ctx) {
   const sections = [
     ctx.user.admin && ["users", "Users", users], ctx.user.admin && ["vhosts", "Vhosts", vhosts],
     ["policies", "Policies", policies], ["shovels", "Shovels", shovels], ["federation", "Federation", federation],
-    ctx.user.admin && ["definitions", "Definitions", definitions],
+    ctx.user.admin && ["acls", "Kafka ACLs", kafkaACLs], ctx.user.admin && ["definitions", "Definitions", definitions],
   ].filter(Boolean);
   const [id, , page] = sections.find(([s]) => s === ctx.rest[0]) ?? sections[0];
   return withTabs(page(ctx, ctx.rest[1]), "Administration", "admin", sections, id);
@@ -95,7 +96,7 @@ const limitForm = (ctx, kind, name, resources) => form([
 
 function user(ctx, name) {
   const where = `/users${path(name)}`;
-  const badges = h("span", { class: "badges" }), permissions = h("div", {}), topics = h("div", {}), limits = h("div", {});
+  const badges = h("span", { class: "badges" }), permissions = h("div", {}), topics = h("div", {}), limits = h("div", {}), acls = h("div", {});
   const editTopic = (p) => formDialog("Topic permission", [
     { name: "vhost", label: "Vhost", type: "select", options: p ? [p.vhost] : ctx.vhosts },
     { name: "exchange", label: "Exchange", value: p?.exchange ?? "amq.topic", required: true, readonly: p !== undefined },
@@ -124,11 +125,12 @@ function user(ctx, name) {
     current = u;
     fill(limits, objectFacts(u.limits, "No limits."));
     fill(badges, u.tags.length ? u.tags.map((t) => badge(t, "Tag", t === "administrator" ? "policy" : "")) : h("span", { class: "quiet" }, "no tags"));
-    fill(permissions, table("Permissions", permissionColumns("vhost", "vhosts", clear), list, "This user can't use any vhost."));
+    fill(permissions, table("Permissions", permissionColumns("vhost", "vhosts", clear), list, "This user has no permissions."));
     fill(topics, table("Topic permissions", [
       { title: "Vhost", cell: (p) => p.vhost }, { title: "Exchange", cell: (p) => p.exchange }, { title: "Write", cell: (p) => h("code", {}, p.write) }, { title: "Read", cell: (p) => h("code", {}, p.read) },
       { title: "Actions", class: "act", cell: (p) => [button("Edit", () => editTopic(p), "small"), " ", button("Remove", () => removeTopic(p), "small")] },
     ], topicList, "No topic permissions. Routing keys are not restricted."));
+    fill(acls, await aclsOfUser(ctx, name, signal));
   };
   const edit = () => formDialog(`Tags of ${name}`, [...tagFields(current.tags), { name: "others", label: "Other tags", value: otherTags(current.tags), hint: "Separated by commas" }], "Save", async (v) => {
     const now = await get(where); // its password may have changed meanwhile
@@ -153,6 +155,7 @@ function user(ctx, name) {
         h("div", { class: "buttons" }, button("Tags", edit), button("Password", password), button("Delete", remove, "danger"))),
       card("Permissions", permissions, permissionForm(ctx, { user: name }, "Set permissions")),
       card("Topic permissions", topics, button("Add topic permission", () => editTopic())),
+      acls,
       card("Limits", limits, limitForm(ctx, "user-limits", name, ["connections", "channels"])),
     ],
   };

@@ -23,7 +23,7 @@ const VHOST = "firemq.vhost", REFRESH = "firemq.refresh";
 const INTERVALS = [["", "Auto refresh"], ["10000", "Every 10 s"], ["30000", "Every 30 s"], ["300000", "Every 5 min"], ["0", "Paused"]];
 const EXPIRED = "The session has expired. Please log in again.";
 const DOCS = "https://github.com/firemq/firemq/blob/main/docs";
-const TOPICS = { exchanges: "exchanges", queues: "queues", streams: "streams", mqtt: "mqtt", health: "troubleshooting", nodes: "memory", cluster: "cluster", users: "security", policies: "policies", shovels: "shovels", federation: "federation" };
+const TOPICS = { exchanges: "exchanges", queues: "queues", streams: "streams", mqtt: "mqtt", health: "troubleshooting", nodes: "memory", cluster: "cluster", users: "security", acls: "kafka-acls", policies: "policies", shovels: "shovels", federation: "federation" };
 
 const app = document.getElementById("app");
 let user = null; // who is logged in

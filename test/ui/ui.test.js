@@ -199,7 +199,7 @@ test("a user, its permissions, its password and its tags", async (t) => {
   assert.deepEqual((await api("GET", "/whoami", undefined, "ada:second")).value.tags.sort(), ["monitoring", "policymaker"]);
   await button(page, "Clear").click();
   await page.getByRole("dialog").getByRole("button", { name: "Clear" }).click();
-  await page.getByText("This user can't use any vhost.").waitFor();
+  await page.getByText("This user has no permissions.").waitFor();
   await button(page, "Delete").click();
   await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
   await heading(page, "Users");

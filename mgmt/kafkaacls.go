@@ -1,0 +1,94 @@
+package mgmt
+
+import (
+	"fmt"
+
+	"github.com/valyala/fasthttp"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/definitions"
+	"github.com/firemq/firemq/internal/acl"
+	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/jsonview"
+)
+
+// listKafkaACLs takes ?user=NAME for the ACLs that apply to one user.
+func listKafkaACLs(r *request) error {
+	filters := []acl.Filter{acl.Everything()}
+	if user := r.query("user"); user != "" && user != acl.Wildcard {
+		filters = append(filters, acl.Everything())
+		filters[0].Principal = new(acl.UserPrefix + user)
+		filters[1].Principal = new(acl.UserPrefix + acl.Wildcard)
+	}
+	var all []api.KafkaACL
+	for _, vhost := range r.scope() {
+		acls, err := r.kafkaACLs(vhost, acl.Describe)
+		if err != nil {
+			return err
+		}
+		for _, f := range filters {
+			for _, a := range acls.List(f) {
+				all = append(all, definitions.ACLOf(vhost, a))
+			}
+		}
+	}
+	return pagedOnRequest(r, all, func(a *api.KafkaACL) string { return a.ResourceName }, func(a *api.KafkaACL) string { return a.Principal })
+}
+
+// kafkaACLs applies a Deny on the cluster, as the Kafka protocol does.
+func (r *request) kafkaACLs(vhost string, op acl.Operation) (*broker.ACLs, error) {
+	acls := broker.ACLsOf(r.s.opt.Broker, vhost)
+	if acls == nil {
+		return nil, errVHostMissing
+	}
+	if r.guard(vhost).Decide(acl.Cluster, acl.ClusterName).Denied.Has(op) {
+		return nil, notAuthorised(fmt.Sprintf("A Kafka ACL denies %s on the cluster; use another administrator, or firemq ctl on the broker's host", op))
+	}
+	return acls, nil
+}
+
+func createKafkaACLs(r *request) error { return r.changeKafkaACLs("acl.create", (*broker.ACLs).Create) }
+func deleteKafkaACLs(r *request) error { return r.changeKafkaACLs("acl.delete", (*broker.ACLs).Delete) }
+
+// changeKafkaACLs responds with the ACLs that have changed, so that a mistake can be undone.
+func (r *request) changeKafkaACLs(action string, change func(*broker.ACLs, []*acl.ACL) ([]*acl.ACL, *broker.Error)) error {
+	vhost := r.vars["vhost"]
+	acls, err := r.kafkaACLs(vhost, acl.Alter)
+	if err != nil {
+		return err
+	}
+	requested, err := r.requestedACLs()
+	if err != nil {
+		return err
+	}
+	changed, e := change(acls, requested)
+	if e != nil {
+		return refusal(e)
+	}
+	result := api.KafkaACLs{ACLs: []api.KafkaACL{}}
+	for _, a := range changed {
+		r.s.opt.Broker.Audit(r.user.Name, r.RemoteAddr(), action, "vhost", vhost, "acl", a.String())
+		result.ACLs = append(result.ACLs, definitions.ACLOf(vhost, a))
+	}
+	r.put(fasthttp.StatusOK, jsonview.Encode(nil, result, nil))
+	return nil
+}
+
+func (r *request) requestedACLs() (requested []*acl.ACL, _ error) {
+	b, err := r.body()
+	if err != nil {
+		return nil, err
+	}
+	objects, isList := b["acls"].([]any)
+	if !isList {
+		return nil, badRequest(`the body needs a list named "acls"`)
+	}
+	for i, object := range objects {
+		a, err := definitions.ParseACL(object)
+		if err != nil {
+			return nil, badRequestf("ACL %d of %d: %v", i+1, len(objects), err)
+		}
+		requested = append(requested, a)
+	}
+	return requested, nil
+}

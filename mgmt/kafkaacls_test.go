@@ -1,0 +1,95 @@
+package mgmt_test
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/server"
+)
+
+func denial(user, operation, resource, name string) object {
+	return object{"acls": []object{{"principal": "User:" + user, "permission": "deny", "operation": operation, "resource_type": resource, "resource_name": name}}}
+}
+
+func TestKafkaACLsAreManagedAndExported(t *testing.T) {
+	c, target := start(t), start(t)
+	deny := denial("app", "READ", "topic", "orders")
+	c.responds("POST /kafka/acls/%2F", deny, 200, `"operation":"read"`, `"host":"*"`, `"pattern_type":"literal"`)
+	c.responds("POST /kafka/acls/%2F", deny, 200, `{"acls":[]}`)
+	c.responds("POST /kafka/acls/absent", deny, 404)
+	c.responds("POST /kafka/acls/%2F", denial("app", "consume", "topic", "orders"), 400, "ACL 1 of 1: invalid operation")
+	c.responds("POST /kafka/acls/%2F", object{"acls": []object{{"pattern": "prefixed"}}}, 400, "unknown field")
+	c.responds("GET /kafka/acls?user=app", nil, 200, `"resource_name":"orders"`)
+	c.responds("GET /kafka/acls?user=other", nil, 200, "[]")
+	c.addUser("app", "policymaker", "monitoring").grant("/", ".*", ".*", ".*").responds("POST /kafka/acls/%2F/delete", deny, 401)
+
+	target.want(201, "PUT", "/vhosts/copy", nil)
+	target.want(204, "POST", "/definitions/copy", json.RawMessage(c.want(200, "GET", "/definitions/%2F", nil).body))
+	target.want(204, "POST", "/definitions", json.RawMessage(c.want(200, "GET", "/definitions", nil).body))
+	target.responds("GET /kafka/acls", nil, 200, `"vhost":"/"`, `"vhost":"copy"`)
+	target.want(204, "DELETE", "/vhosts/copy", nil)
+	target.want(201, "PUT", "/vhosts/copy", nil)
+	target.responds("POST /kafka/acls/%2F/delete", deny, 200, `"resource_name":"orders"`)
+	target.responds("GET /kafka/acls", nil, 200, "[]")
+}
+
+func TestDenyHoldsInTheAPI(t *testing.T) {
+	c := startKafkaGroups(t, server.Options{})
+	c.fillQueue("work", 1, nil)
+	message := object{"routing_key": "orders-0", "payload": "x", "payload_encoding": "string", "properties": object{}}
+	app := c.addUser("app", "administrator").grant("/", ".*", ".*", ".*")
+	for _, step := range []struct {
+		operation, resource, name, request string
+		body                               any
+	}{
+		{"read", "topic", "orders", "GET /queues/%2F/orders-0/messages", nil},
+		{"read", "topic", "orders", "POST /bindings/%2F/e/orders/q/work", object{"routing_key": "9"}},
+		{"read", "topic", "orders", "POST /kafka/groups/%2F/audit/reset-offsets", object{"to": "earliest"}},
+		{"read", "topic", "orders", "POST /backup", nil},
+		{"write", "topic", "orders", "POST /exchanges/%2F/amq.default/publish", message},
+		{"write", "topic", "orders", "POST /queues/%2F/work/messages/move", object{"to": "orders-1", "all": true}},
+		{"write", "topic", "orders", "PUT /queues/%2F/relay", object{"durable": true, "arguments": object{"x-dead-letter-exchange": "orders"}}},
+		{"alter-configs", "topic", "orders", "PUT /policies/%2F/p", object{"pattern": "^orders", "definition": object{"max-age": "1D"}}},
+		{"alter-configs", "topic", "orders", "POST /definitions", object{}},
+		{"describe", "topic", "orders", "GET /queues/%2F/orders-0", nil},
+		{"describe", "topic", "orders", "GET /stream/super-streams/%2F/orders", nil},
+		{"describe", "group", "audit", "GET /kafka/groups/%2F/audit", nil},
+		{"describe", "cluster", "", "GET /kafka/acls", nil},
+		{"alter", "cluster", "", "POST /kafka/acls/%2F", object{"acls": []object{}}},
+		{"create", "topic", "new", "PUT /stream/super-streams/%2F/new", object{"partitions": 2}},
+		{"create", "topic", "log", "PUT /queues/%2F/log", object{"durable": true, "arguments": object{"x-queue-type": "stream"}}},
+		{"delete", "group", "audit", "DELETE /kafka/groups/%2F/audit", nil},
+		{"delete", "topic", "orders", "DELETE /queues/%2F/orders-1", nil},
+		{"delete", "topic", "orders", "DELETE /stream/super-streams/%2F/orders", nil},
+		{"delete", "topic", "log", "DELETE /vhosts/%2F", nil},
+	} {
+		deny := denial("app", step.operation, step.resource, step.name)
+		method, path, _ := strings.Cut(step.request, " ")
+		c.want(200, "POST", "/kafka/acls/%2F", deny)
+		denied := app.do(method, path, step.body)
+		c.want(200, "POST", "/kafka/acls/%2F/delete", deny)
+		if admitted := app.do(method, path, step.body); denied.status/100 != 4 || admitted.status/100 != 2 {
+			t.Errorf("%s: %d with the Deny, and %d %.200q without it", step.request, denied.status, admitted.status, admitted.body)
+		}
+	}
+}
+
+func TestDenyHidesStreamsAndHonoursTheHost(t *testing.T) {
+	c := start(t)
+	c.want(204, "PUT", "/stream/super-streams/%2F/orders", object{"partitions": 2})
+	deny := denial("*", "all", "topic", "orders")
+	for _, step := range []struct {
+		host            string
+		streams, status int
+	}{{"192.0.2.1", 2, 200}, {"127.0.0.0/8", 0, 401}} {
+		deny["acls"].([]object)[0]["host"] = step.host
+		c.want(200, "POST", "/kafka/acls/%2F", deny)
+		c.want(step.status, "GET", "/queues/%2F/orders-0/messages", nil)
+		if listed := get[[]api.QueueBasics](c, "/queues?columns=name"); len(listed) != step.streams {
+			t.Errorf("with a Deny for %s: %v", step.host, listed)
+		}
+	}
+	c.want(201, "PUT", "/policies/%2F/p", object{"pattern": "^work", "definition": object{"max-length": 1}})
+}

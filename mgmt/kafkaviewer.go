@@ -1,0 +1,52 @@
+package mgmt
+
+import (
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/acl"
+	"github.com/firemq/firemq/session/kafka"
+)
+
+// kafkaViewer decides which topics, groups and transactional IDs of a vhost a request may see.
+type kafkaViewer struct {
+	s     *Server
+	conn  *broker.Conn     // nil if the user needs no permission
+	guard *broker.ACLGuard // applies even then
+}
+
+// kafkaViewer returns nil if the vhost, or the user's access to it, has just been removed. The caller
+// must close any other result.
+func (r *request) kafkaViewer(vhost string) *kafkaViewer {
+	if r.seesAll() {
+		return &kafkaViewer{s: r.s, guard: r.guard(vhost)}
+	}
+	c, e := r.connectTo(vhost)
+	if e != nil {
+		return nil
+	}
+	return &kafkaViewer{s: r.s, conn: c}
+}
+
+func (v *kafkaViewer) close() {
+	if v.conn != nil {
+		v.conn.Close()
+	}
+}
+
+func (v *kafkaViewer) sees(resource acl.Resource, name string) bool {
+	if v.conn == nil {
+		return !v.guard.Decide(resource, name).Denied.Has(acl.Describe)
+	}
+	return broker.RightsOf(v.conn).Admits(v.s.kafkaRequest(acl.Describe, resource, name))
+}
+
+func (s *Server) kafkaRequest(op acl.Operation, resource acl.Resource, name string) broker.KafkaRequest {
+	q := broker.KafkaRequest{Resource: resource, Operation: op, Name: name}
+	switch {
+	case !s.opt.KafkaPermissionPrefixes:
+	case resource == acl.Group:
+		q.PatternName = kafka.GroupPrefix + name
+	case resource == acl.TransactionalID:
+		q.PatternName = kafka.TransactionPrefix + name
+	}
+	return q
+}
