@@ -55,6 +55,9 @@ func (s State) ACLs() *ACLs { return s.v.acls }
 // Len returns the number of ACLs.
 func (a *ACLs) Len() int { return a.table.Len() }
 
+// Version changes whenever a decision may have changed.
+func (a *ACLs) Version() uint64 { return a.table.Version() }
+
 // List returns the matching ACLs in order. They must not be changed.
 func (a *ACLs) List(f acl.Filter) []*acl.ACL {
 	found := a.table.List(f)

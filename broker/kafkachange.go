@@ -1,6 +1,10 @@
 package broker
 
-import "time"
+import (
+	"time"
+
+	"github.com/firemq/firemq/internal/acl"
+)
 
 // TopicChange is a change of a Kafka topic whose permissions have been checked. Changing a thousand
 // streams takes too long for an event loop, so the connection's reader plans the change, another
@@ -48,7 +52,7 @@ func (c *Conn) PlanAddKafkaPartitions(t *KafkaTopic, total int) *TopicChange {
 // PlanDeleteKafkaTopic atomically deletes a topic and its messages, but no other stream that is
 // bound to its exchange. Errors: AccessRefused, NotFound, PreconditionFailed.
 func (c *Conn) PlanDeleteKafkaTopic(t *KafkaTopic) *TopicChange {
-	return c.planTopicChange(c.mayChangeTopic(t), len(t.Partitions), func(admin *Conn) *Error {
+	return c.planTopicChange(c.mayChangeTopic(t, acl.Delete), len(t.Partitions), func(admin *Conn) *Error {
 		return admin.deleteTopic(t)
 	})
 }
@@ -57,7 +61,7 @@ func (c *Conn) PlanDeleteKafkaTopic(t *KafkaTopic) *TopicChange {
 // removes an argument. Apply calls edit for the changes, which may be none. No other client alters
 // the topic between that call and the change. Errors: AccessRefused, NotFound, PreconditionFailed.
 func (c *Conn) PlanAlterKafkaTopic(t *KafkaTopic, edit func(current *KafkaTopic) map[string]string) *TopicChange {
-	return c.planTopicChange(c.mayConfigureTopic(t), len(t.Partitions), func(admin *Conn) *Error {
+	return c.planTopicChange(c.mayConfigureTopic(t, acl.AlterConfigs), len(t.Partitions), func(admin *Conn) *Error {
 		return admin.alterTopic(t, edit)
 	})
 }
@@ -65,7 +69,11 @@ func (c *Conn) PlanAlterKafkaTopic(t *KafkaTopic, edit func(current *KafkaTopic)
 // PlanAlterKafkaPartitions sets one argument of some partitions, in the form of CreateStream. byValue has
 // streams of t. The change is atomic for each value. Errors: those of PlanAlterKafkaTopic.
 func PlanAlterKafkaPartitions(c *Conn, t *KafkaTopic, key string, byValue map[string][]*Queue) *TopicChange {
-	return c.planTopicChange(c.mayConfigureTopic(t), len(t.Partitions), func(admin *Conn) *Error {
+	var refusal *Error
+	if !c.rights.AdmitsOnCluster(acl.Alter, false) { // Kafka's permission for a reassignment
+		refusal = c.mayConfigureTopic(t, acl.Alter)
+	}
+	return c.planTopicChange(refusal, len(t.Partitions), func(admin *Conn) *Error {
 		admin.b.topicSettings.Lock()
 		defer admin.b.topicSettings.Unlock()
 		if KafkaTopicByUUID(admin, t.UUID) == nil {

@@ -119,6 +119,13 @@ func (f *Filter) Validate() error {
 		operations.check(int8(f.Operation)), permissions.check(int8(f.Permission)))
 }
 
+// Indexed reports whether Table.List looks only at the ACLs of one user on one resource.
+func (f *Filter) Indexed() bool { return f.Principal != nil && f.namesResource() }
+
+func (f *Filter) namesResource() bool {
+	return f.Name != nil && f.Resource != Any && f.Pattern >= Literal
+}
+
 // Matches compares the fields exactly, so a filter for one user omits the ACLs of User:*.
 func (f *Filter) Matches(a *ACL) bool {
 	equal := func(wanted *string, value string) bool { return wanted == nil || *wanted == value }

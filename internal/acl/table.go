@@ -134,7 +134,7 @@ func (t *Table) List(f Filter) (found []*ACL) {
 	}
 	// Tools find and delete each of their ACLs with an exact filter, which must not scan the others.
 	search := func(u *userACLs) {
-		if f.Name != nil && f.Resource != Any && f.Pattern >= Literal {
+		if f.namesResource() {
 			collect(u.byResource[resourceKey{*f.Name, f.Resource, f.Pattern}])
 			return
 		}

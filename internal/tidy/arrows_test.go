@@ -142,7 +142,7 @@ var arrows = map[string][]string{
 	"internal/frames/kafka/kafkatest":   {"internal/must"},
 	"session/kafka/internal/assignor":   {},
 	"session/kafka/internal/kafkagroup": {"session/kafka/internal/assignor", "broker", "internal/frames/kafka"},
-	"session/kafka":                     {"internal/dataformat", "internal/monotonic", "broker", "broker/auth", "broker/message", "broker/policy", "frames/table", "internal/flow", "internal/frames/kafka", "session/kafka/internal/kafkagroup", "pool", "session", "session/internal/driver"},
+	"session/kafka":                     {"internal/acl", "internal/dataformat", "internal/monotonic", "broker", "broker/auth", "broker/message", "broker/policy", "frames/table", "internal/flow", "internal/frames/kafka", "session/kafka/internal/kafkagroup", "pool", "session", "session/internal/driver"},
 	"internal/frames/stream":            {"internal/frames/chunk"},
 	"session/stream":                    {"internal/monotonic", "broker", "broker/auth", "broker/message", "frames/table", "internal/frames/chunk", "session/internal/driver", "internal/flow", "internal/frames/stream", "route", "session"},
 	"loop":                              {"internal/admission", "internal/monotonic", "internal/forwarded", "internal/websocket", "pool", "internal/procs", "internal/urgency"},
@@ -187,7 +187,7 @@ var arrows = map[string][]string{
 	"mgmt/api":       {"internal/jsonobject"},
 	"tracing":        {"broker"},
 	"server": {
-		"internal/admission", "internal/bucket", "internal/listeners", "session/stream", "session/mqtt", "session/stomp", "session/kafka",
+		"internal/dataformat", "internal/admission", "internal/bucket", "internal/listeners", "session/stream", "session/mqtt", "session/stomp", "session/kafka",
 		"internal/offload", "internal/points", "mgmt/api",
 		"server/internal/kafkarelay", "server/internal/link", "internal/linkdef", "broker/definitions", "internal/backup", "internal/cluster", "internal/cluster/replica", "internal/cluster/status", "internal/forwarded",
 		"internal/flow", "internal/jsonobject", "broker/auth", "internal/adminsock", "server/internal/rabbitconf",
@@ -267,7 +267,7 @@ var testArrows = map[string][]string{
 	"test/cluster":                      {"mgmt/api", "internal/frames/mqtt", "internal/frames/stream", "sdk/go", "test/internal/rawstream", "internal/cluster/status"},
 	"internal/frames/amqp10":            {"frames/amqp", "frames/fmq1"},
 	"session/amqp10":                    {"session/internal/sessiontest", "internal/vfs"},
-	"session": { // the contract test drives all protocols
+	"session": { "internal/acl", // the contract test drives all protocols
 		"internal/procs",
 		"broker", "broker/auth", "broker/message", "frames/amqp", "frames/fmq1", "frames/table", "internal/frames/amqp10",
 		"internal/frames/mqtt", "internal/frames/stream", "internal/vfs", "session/amqp", "session/fmq1",

@@ -4,23 +4,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/acl"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 )
-
-// Kafka has permissions on the cluster as a whole. The tags of the management API take their place.
-const (
-	administratorTag = "administrator"
-	monitoringTag    = "monitoring"
-)
-
-// requireTag refuses a user that has neither the tag nor that of an administrator.
-func (s *Session) requireTag(tag, action string) *wire.Error {
-	if s.conn.HasTag(tag) || s.conn.HasTag(administratorTag) {
-		return nil
-	}
-	return s.refused(wire.Errorf(wire.ClusterAuthorizationFailed,
-		"user '%s' needs the tag %s to %s; add it with firemq ctl set-tags", s.conn.User(), tag, action))
-}
 
 // describeCluster needs no permission, because Metadata has the same facts.
 func (s *Session) describeCluster(r *kmsg.DescribeClusterRequest) {
@@ -41,12 +27,7 @@ func (s *Session) describeCluster(r *kmsg.DescribeClusterRequest) {
 		result.Brokers = append(result.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: b.NodeID, Host: b.Host, Port: b.Port})
 	}
 	if r.IncludeClusterAuthorizedOperations {
-		result.ClusterAuthorizedOperations = 1<<kmsg.ACLOperationDescribeConfigs | 1<<kmsg.ACLOperationIdempotentWrite
-		if s.conn.HasTag(administratorTag) {
-			result.ClusterAuthorizedOperations |= 1<<kmsg.ACLOperationAlter | 1<<kmsg.ACLOperationDescribe
-		} else if s.conn.HasTag(monitoringTag) {
-			result.ClusterAuthorizedOperations |= 1 << kmsg.ACLOperationDescribe
-		}
+		result.ClusterAuthorizedOperations = s.clusterOperations()
 	}
 	s.respond(result)
 }
@@ -57,7 +38,7 @@ const quorumTopic = "__cluster_metadata"
 // describeQuorum reports the cluster's Raft log. A standalone broker is the only voter of an empty log.
 func (s *Session) describeQuorum(r *kmsg.DescribeQuorumRequest) {
 	result := new(kmsg.DescribeQuorumResponse)
-	e := s.requireTag(monitoringTag, "describe the quorum")
+	e := s.checkCluster(acl.Describe, monitoringTag, "describe the quorum")
 	if e == nil && (len(r.Topics) != 1 || r.Topics[0].Topic != quorumTopic || len(r.Topics[0].Partitions) != 1 || r.Topics[0].Partitions[0].Partition != 0) {
 		e = wire.Errorf(wire.UnknownTopicOrPartition, "only partition 0 of %s has a quorum", quorumTopic)
 	}
@@ -87,6 +68,10 @@ const logDir = "streams"
 
 // describeLogDirs reports the partitions that the user may see. Every node stores all of them.
 func (s *Session) describeLogDirs(r *kmsg.DescribeLogDirsRequest) {
+	if e := s.checkCluster(acl.Describe, anyTag, "describe log directories"); e != nil {
+		s.respond(&kmsg.DescribeLogDirsResponse{ErrorCode: e.Code})
+		return
+	}
 	s.listTopics(r.Topics == nil, func(all []*broker.KafkaTopic) {
 		for _, t := range all {
 			r.Topics = append(r.Topics, kmsg.DescribeLogDirsRequestTopic{Topic: t.Name})
@@ -107,7 +92,7 @@ func (s *Session) describeLogDirs(r *kmsg.DescribeLogDirsRequest) {
 		}
 		seen := map[*broker.Queue]bool{}
 		walkPartitions(s, r.Topics, 2*lookupCost, enter, func(t *kmsg.DescribeLogDirsRequestTopic, index *int32, _ int) {
-			q, e := s.partition(t.Topic, *index, anyRight...)
+			q, e := s.partition(t.Topic, *index, acl.Describe)
 			if e != nil || seen[q] { // Kafka also omits unknown partitions
 				return
 			}
@@ -128,7 +113,7 @@ func (s *Session) describeLogDirs(r *kmsg.DescribeLogDirsRequest) {
 // which makes it the preferred one. For all partitions, Kafka lists only those that need an election.
 func (s *Session) electLeaders(r *kmsg.ElectLeadersRequest) {
 	result, items := new(kmsg.ElectLeadersResponse), 0
-	denied := s.requireTag(administratorTag, "elect leaders")
+	denied := s.checkCluster(acl.Alter, administratorTag, "elect leaders")
 	result.ErrorCode, _ = denied.Fields()
 	var results []kmsg.ElectLeadersResponseTopicPartition // of the current topic
 	enter := func(t *kmsg.ElectLeadersRequestTopic) []int32 {
@@ -140,7 +125,7 @@ func (s *Session) electLeaders(r *kmsg.ElectLeadersRequest) {
 	walkPartitions(s, r.Topics, lookupCost, enter, func(t *kmsg.ElectLeadersRequestTopic, index *int32, i int) {
 		e := denied
 		if e == nil {
-			_, e = s.partition(t.Topic, *index, anyRight...)
+			_, _, e = s.administeredPartition(t.Topic, *index, acl.Describe)
 		}
 		results[i] = kmsg.ElectLeadersResponseTopicPartition{Partition: *index, ErrorCode: wire.ElectionNotNeeded}
 		if e != nil {
@@ -149,13 +134,30 @@ func (s *Session) electLeaders(r *kmsg.ElectLeadersRequest) {
 	}, func() { s.respondBuilt(items, result, nil) })
 }
 
-// listReassignments has nothing to list or to hide, because a reassignment completes at once.
-func (s *Session) listReassignments(*kmsg.ListPartitionReassignmentsRequest) {
-	s.respond(new(kmsg.ListPartitionReassignmentsResponse))
+// administeredPartition is partition for a request that Kafka admits with Alter on the cluster. Without
+// that ACL, the user needs op on the topic.
+func (s *Session) administeredPartition(name string, index int32, op acl.Operation) (t *broker.KafkaTopic, q *broker.Queue, e *wire.Error) {
+	if !s.allowedOnCluster(acl.Alter) {
+		return s.requestedPartition(wire.Topic{Name: name}, index, op)
+	}
+	t, e = s.existingTopic(name)
+	if e == nil {
+		q, e = s.existingPartition(t, index)
+	}
+	return t, q, e
 }
 
-// describeQuotas has nothing to list or to hide, because no quota can be set.
+// listReassignments has nothing to list, because a reassignment completes at once.
+func (s *Session) listReassignments(*kmsg.ListPartitionReassignmentsRequest) {
+	result := new(kmsg.ListPartitionReassignmentsResponse)
+	result.ErrorCode, result.ErrorMessage = s.checkCluster(acl.Describe, anyTag, "list reassignments").Fields()
+	s.respond(result)
+}
+
+// describeQuotas has nothing to list, because no quota can be set.
 func (s *Session) describeQuotas(*kmsg.DescribeClientQuotasRequest) {
 	// Clients take a null list for an error.
-	s.respond(&kmsg.DescribeClientQuotasResponse{Entries: []kmsg.DescribeClientQuotasResponseEntry{}})
+	result := &kmsg.DescribeClientQuotasResponse{Entries: []kmsg.DescribeClientQuotasResponseEntry{}}
+	result.ErrorCode, result.ErrorMessage = s.checkCluster(acl.DescribeConfigs, anyTag, "describe quotas").Fields()
+	s.respond(result)
 }

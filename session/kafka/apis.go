@@ -69,10 +69,11 @@ func init() { // the handlers refer to the table
 		kmsg.DescribeUserSCRAMCredentials: {0, 0, decoded((*Session).describeCredentials)},
 		kmsg.AlterUserSCRAMCredentials:    {0, 0, decoded((*Session).alterCredentials)},
 
+		kmsg.DescribeACLs: {0, 3, decoded((*Session).describeACLs)},
+		kmsg.CreateACLs:   {0, 3, decoded((*Session).createACLs)},
+		kmsg.DeleteACLs:   {0, 3, decoded((*Session).deleteACLs)},
+
 		// These only refuse; see unsupported.go.
-		kmsg.DescribeACLs:            {0, 3, decoded((*Session).describeACLs)},
-		kmsg.CreateACLs:              {0, 3, decoded((*Session).createACLs)},
-		kmsg.DeleteACLs:              {0, 3, decoded((*Session).deleteACLs)},
 		kmsg.AlterClientQuotas:       {0, 1, decoded((*Session).alterQuotas)},
 		kmsg.CreateDelegationToken:   {0, 3, decoded((*Session).createDelegationToken)},
 		kmsg.RenewDelegationToken:    {0, 2, decoded((*Session).renewDelegationToken)},

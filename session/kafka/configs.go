@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/acl"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 )
 
@@ -100,13 +100,16 @@ func (s *Session) describeConfigs(r *kmsg.DescribeConfigsRequest) {
 		case kmsg.ConfigResourceTypeBroker:
 			e = errBrokerID
 			if view.namesBroker(wanted.ResourceName) {
-				described.Configs, e = s.brokerConfigs(r.IncludeSynonyms), nil
+				e = s.checkCluster(acl.DescribeConfigs, anyTag, "describe the broker's settings")
+			}
+			if e == nil {
+				described.Configs = s.brokerConfigs(r.IncludeSynonyms)
 			}
 		case kmsg.ConfigResourceTypeGroupConfig:
 			described.Configs, e = s.groupConfigs(wanted.ResourceName)
 		case kmsg.ConfigResourceTypeTopic:
 			var t *broker.KafkaTopic
-			t, e = s.topic(wanted.ResourceName, anyRight...)
+			t, e = s.topic(wanted.ResourceName, acl.DescribeConfigs)
 			if e == nil {
 				described.Configs = s.topicConfigs(t, r.IncludeSynonyms)
 			}
@@ -274,7 +277,7 @@ func (s *Session) alter(a *alteration, validateOnly bool, done func(*wire.Error)
 		return
 	}
 	if e == nil {
-		t, e = s.topic(a.name, auth.Configure)
+		t, e = s.topic(a.name, acl.AlterConfigs)
 	}
 	if e == nil {
 		plan, e = s.planConfigs(settingsOf(t), a.changes, a.replace)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/acl"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -36,15 +37,15 @@ func (s *Session) client() kafkagroup.Client {
 }
 
 func (s *Session) consumerGroupHeartbeat(r *kmsg.ConsumerGroupHeartbeatRequest) {
-	client, refusal := s.client(), s.checkID(groupID, r.Group, readRight)
+	client, refusal := s.client(), s.checkID(groupID, r.Group, acl.Read)
 	if err := s.b.CheckKafka4(); err != nil { // with this code, franz-go falls back to the classic protocol
 		refusal = wire.Errorf(wire.UnsupportedVersion, "cannot use group.protocol=consumer: %v, or set group.protocol=classic", err)
 	}
 	// No topic has an invalid name, although a stream can.
 	r.SubscribedTopicNames = slices.DeleteFunc(r.SubscribedTopicNames, func(name string) bool { return !validTopicName(name) })
 	walk(s, r.SubscribedTopicNames, lookupCost, func(name *string) {
-		if refusal == nil && !s.mayUse(*name, anyRight) {
-			refusal = s.unauthorized("topic", *name, anyRight)
+		if refusal == nil {
+			refusal = s.checkTopic(*name, acl.Describe)
 		}
 	}, func() {
 		if refusal != nil {
@@ -74,7 +75,7 @@ func (s *Session) matchPattern(pattern string, finish func(topics []string)) {
 			return
 		}
 		walk(s, names, lookupCost, func(name *string) {
-			if s.mayUse(*name, readRight) {
+			if s.mayUse(*name, acl.Read) {
 				readable = append(readable, *name)
 			}
 		}, func() {
@@ -140,11 +141,14 @@ func (s *Session) describeConsumerGroups(r *kmsg.ConsumerGroupDescribeRequest) {
 	enter := func(id *string) (topics []string) {
 		result.Groups = append(result.Groups, kmsg.NewConsumerGroupDescribeResponseGroup())
 		described = &result.Groups[len(result.Groups)-1]
-		described.Group, described.ErrorCode = *id, s.checkGroup(*id, anyRight...)
+		described.Group, described.ErrorCode = *id, s.checkGroup(*id, acl.Describe)
 		if described.ErrorCode == 0 {
 			var e *wire.Error
 			topics, e = s.groups.DescribeConsumers(described)
 			described.ErrorCode, described.ErrorMessage = e.Fields()
+		}
+		if described.ErrorCode == 0 && r.IncludeAuthorizedOperations {
+			described.AuthorizedOperations = s.authorizedOperations(s.onID(groupID, *id, acl.All))
 		}
 		size := 1 + len(described.Members)*(1+len(topics))
 		items += size
@@ -152,9 +156,12 @@ func (s *Session) describeConsumerGroups(r *kmsg.ConsumerGroupDescribeRequest) {
 		return topics
 	}
 	walkPartitions(s, distinct(r.Groups, itself), lookupCost, enter, func(id, topic *string, _ int) {
-		if described.ErrorCode == 0 && !s.mayUse(*topic, anyRight) {
+		if described.ErrorCode != 0 {
+			return
+		}
+		if e := s.checkTopic(*topic, acl.Describe); e != nil {
 			*described = kmsg.NewConsumerGroupDescribeResponseGroup()
-			described.Group, described.ErrorCode = *id, s.unauthorized("topic", *topic, anyRight).Code
+			described.Group, described.ErrorCode = *id, e.Code
 		}
 	}, func() { s.respondBuilt(items, result, nil) })
 }

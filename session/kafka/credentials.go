@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/acl"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 )
 
@@ -21,11 +22,13 @@ var (
 	errRepeatedChange = wire.Errorf(wire.DuplicateResource, "the request has conflicting changes for the user; send them separately")
 	errNeedsHash      = wire.Errorf(wire.UnacceptableCredential,
 		"the user could no longer log in to the management API; use firemq ctl change-password, which also sets SCRAM credentials")
+	errOtherProtocols = wire.Errorf(wire.ClusterAuthorizationFailed,
+		"the user has rights outside Kafka, so only an administrator can change its credentials")
 )
 
 func (s *Session) describeCredentials(r *kmsg.DescribeUserSCRAMCredentialsRequest) {
 	result := new(kmsg.DescribeUserSCRAMCredentialsResponse)
-	if e := s.requireTag(administratorTag, "describe SCRAM credentials"); e != nil {
+	if e := s.checkCluster(acl.Describe, administratorTag, "describe SCRAM credentials"); e != nil {
 		result.ErrorCode, result.ErrorMessage = e.Fields()
 		s.respond(result)
 		return
@@ -132,7 +135,8 @@ func (s *Session) alterCredentials(r *kmsg.AlterUserSCRAMCredentialsRequest) {
 		u := &r.Upsertions[i]
 		u.Salt, u.SaltedPassword = slices.Clone(u.Salt), slices.Clone(u.SaltedPassword)
 	}
-	denied := s.requireTag(administratorTag, "alter SCRAM credentials")
+	denied := s.checkCluster(acl.Alter, administratorTag, "alter SCRAM credentials")
+	byACL := !s.conn.HasTag(administratorTag)
 	actor, remote := s.conn.User(), s.peer.Info.Remote
 	result := new(kmsg.AlterUserSCRAMCredentialsResponse)
 	s.offload(func() {
@@ -141,6 +145,9 @@ func (s *Session) alterCredentials(r *kmsg.AlterUserSCRAMCredentialsRequest) {
 			action := "credentials.delete"
 			if c.upserted != nil {
 				action = "credentials.put"
+			}
+			if c.failure == nil && byACL && s.hasRightsOutsideKafka(c.user) {
+				c.failure = errOtherProtocols
 			}
 			if c.failure == nil {
 				c.failure = s.applyCredentials(c)
@@ -157,6 +164,18 @@ func (s *Session) alterCredentials(r *kmsg.AlterUserSCRAMCredentialsRequest) {
 			s.b.UsersChanged(changed...)
 		}
 	}, func() { s.respondBuilt(len(result.Results), result, s.conn.AwaitTopology) })
+}
+
+// hasRightsOutsideKafka finds the users that an ACL must not let anyone take over or lock out.
+func (s *Session) hasRightsOutsideKafka(name string) bool {
+	u, exists := s.b.Users().User(name)
+	switch {
+	case !exists:
+		return false
+	case u.HasTag(auth.KafkaOnlyTag):
+		return u.HasTag(administratorTag) // it could change the others
+	}
+	return len(u.Tags) > 0 || slices.ContainsFunc(s.b.VHosts(), func(vhost string) bool { return s.b.Opens(u, vhost) })
 }
 
 // applyCredentials runs on another goroutine than the reader.

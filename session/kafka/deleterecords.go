@@ -3,7 +3,7 @@ package kafka
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/acl"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 )
 
@@ -25,7 +25,7 @@ func (s *Session) deleteRecords(r *kmsg.DeleteRecordsRequest) {
 
 // trim deletes the records of a partition before an offset, and returns the new first offset or -1.
 func (s *Session) trim(topic string, index int32, offset int64) (int64, *wire.Error) {
-	q, e := s.partition(topic, index, auth.Configure)
+	q, e := s.partition(topic, index, acl.Delete)
 	if e != nil {
 		return -1, e
 	}

@@ -140,6 +140,9 @@ func (f *fetcher) run() {
 		case <-f.s.quit:
 			return
 		}
+		if f.s.conn.State().ACLs().Version() != f.begunAt.acls {
+			break // a new Deny may cover the new records, so the client must ask again
+		}
 	}
 	f.send()
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/acl"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 )
 
@@ -35,7 +35,7 @@ type fetchSession struct {
 }
 
 // fetchVersions are what the permissions and the streams of the partitions were looked up under.
-type fetchVersions struct{ permissions, topics uint64 }
+type fetchVersions struct{ permissions, topics, acls uint64 }
 
 func (s *Session) fetch() {
 	r := new(wire.FetchRequest)
@@ -153,7 +153,7 @@ func (f *fetcher) resolve(p *fetchPartition) {
 	if !p.included {
 		return
 	}
-	t, q, e := f.s.requestedPartition(p.topic.Topic, p.index, auth.Read)
+	t, q, e := f.s.requestedPartition(p.topic.Topic, p.index, acl.Read)
 	if p.topic.snapshot == nil { // the oldest is kept, because it is stale if any stream is outdated
 		p.topic.snapshot = t
 	}
@@ -203,5 +203,5 @@ func (f *fetcher) reserve() bool {
 }
 
 func currentVersions(c *broker.Conn) fetchVersions {
-	return fetchVersions{c.PermissionsVersion(), c.KafkaTopicsVersion()}
+	return fetchVersions{c.PermissionsVersion(), c.KafkaTopicsVersion(), c.State().ACLs().Version()}
 }

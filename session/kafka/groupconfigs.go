@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/acl"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -39,7 +39,7 @@ func (s *Session) coordinatorConfigs() []config {
 }
 
 func (s *Session) groupConfigs(id string) (list []config, _ *wire.Error) {
-	if e := s.checkID(groupID, id, anyRight); e != nil {
+	if e := s.checkID(groupID, id, acl.DescribeConfigs); e != nil {
 		return nil, s.refused(e)
 	}
 	own, effective := s.groups.GroupSettings(id)
@@ -56,7 +56,7 @@ func (s *Session) groupConfigs(id string) (list []config, _ *wire.Error) {
 
 // alterGroup applies all changes or none.
 func (s *Session) alterGroup(a *alteration, validateOnly bool) *wire.Error {
-	if e := s.checkID(groupID, a.name, []auth.Right{auth.Configure}); e != nil {
+	if e := s.checkID(groupID, a.name, acl.AlterConfigs); e != nil {
 		return s.refused(e)
 	}
 	if err := s.b.CheckKafka4(); err != nil {

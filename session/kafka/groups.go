@@ -6,14 +6,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/acl"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
 )
 
 // checkGroup logs a refusal, because most responses about groups have only its code.
-func (s *Session) checkGroup(id string, rights ...auth.Right) (code int16) {
-	if e := s.checkID(groupID, id, rights); e != nil {
+func (s *Session) checkGroup(id string, op acl.Operation) (code int16) {
+	if e := s.checkID(groupID, id, op); e != nil {
 		return s.refused(e).Code
 	}
 	return 0
@@ -26,7 +26,7 @@ func (s *Session) respondStored(r response) {
 }
 
 func (s *Session) joinGroup(r *kmsg.JoinGroupRequest) {
-	if code := s.checkGroup(r.Group, auth.Read); code != 0 {
+	if code := s.checkGroup(r.Group, acl.Read); code != 0 {
 		s.respond(&kmsg.JoinGroupResponse{ErrorCode: code, Generation: -1, Protocol: new("")})
 		return
 	}
@@ -37,7 +37,7 @@ func (s *Session) joinGroup(r *kmsg.JoinGroupRequest) {
 }
 
 func (s *Session) syncGroup(r *kmsg.SyncGroupRequest) {
-	if code := s.checkGroup(r.Group, auth.Read); code != 0 {
+	if code := s.checkGroup(r.Group, acl.Read); code != 0 {
 		s.respond(&kmsg.SyncGroupResponse{ErrorCode: code})
 		return
 	}
@@ -49,7 +49,7 @@ func (s *Session) syncGroup(r *kmsg.SyncGroupRequest) {
 
 // heartbeat does not wait for the disk, so that a slow disk causes no rebalance.
 func (s *Session) heartbeat(r *kmsg.HeartbeatRequest) {
-	code := s.checkGroup(r.Group, auth.Read)
+	code := s.checkGroup(r.Group, acl.Read)
 	if code == 0 {
 		code = s.groups.Heartbeat(r)
 	}
@@ -58,7 +58,7 @@ func (s *Session) heartbeat(r *kmsg.HeartbeatRequest) {
 
 func (s *Session) leaveGroup(r *kmsg.LeaveGroupRequest) {
 	const firstWithList = 3
-	result := &kmsg.LeaveGroupResponse{ErrorCode: s.checkGroup(r.Group, auth.Read)}
+	result := &kmsg.LeaveGroupResponse{ErrorCode: s.checkGroup(r.Group, acl.Read)}
 	if result.ErrorCode == 0 && r.Version < firstWithList {
 		result.ErrorCode = s.groups.Leave(r.Group, r.MemberID, nil)
 	}
@@ -89,10 +89,11 @@ func (s *Session) listGroups(r *kmsg.ListGroupsRequest) {
 	for _, name := range []string{kafkagroup.ClassicType, kafkagroup.ConsumerType} {
 		types[name] = matches(r.TypesFilter, name)
 	}
+	seesAll := s.allowedOnCluster(acl.Describe)
 	var groups []kafkagroup.Group
 	s.offload(func() { groups = s.groups.Groups() }, func() {
 		walk(s, groups, 2*lookupCost, func(g *kafkagroup.Group) {
-			if states[g.State] && types[g.Type] && s.mayUse(s.permissionName(groupID, g.ID), anyRight) {
+			if states[g.State] && types[g.Type] && (seesAll || s.admits(s.onID(groupID, g.ID, acl.Describe))) {
 				result.Groups = append(result.Groups, kmsg.ListGroupsResponseGroup{
 					Group: g.ID, ProtocolType: g.ProtocolType, GroupState: g.State, GroupType: g.Type,
 				})
@@ -106,12 +107,15 @@ func (s *Session) describeGroups(r *kmsg.DescribeGroupsRequest) {
 	result, items := new(kmsg.DescribeGroupsResponse), 0
 	walk(s, distinct(r.Groups, itself), groupCost, func(id *string) {
 		described := kmsg.NewDescribeGroupsResponseGroup()
-		described.Group, described.ErrorCode = *id, s.checkGroup(*id, anyRight...)
+		described.Group, described.ErrorCode = *id, s.checkGroup(*id, acl.Describe)
 		if described.ErrorCode == 0 {
 			describeGroup(&described, s.groups.Group(*id))
 		}
 		if described.State == kafkagroup.Dead && r.Version >= firstWithNotFound {
 			described.ErrorCode, described.ErrorMessage = wire.Errorf(wire.GroupIDNotFound, "Group %s not found.", *id).Fields()
+		}
+		if described.ErrorCode == 0 && r.IncludeAuthorizedOperations {
+			described.AuthorizedOperations = s.authorizedOperations(s.onID(groupID, *id, acl.All))
 		}
 		result.Groups = append(result.Groups, described)
 		s.conn.Charge(len(described.Members))
@@ -139,7 +143,7 @@ func describeGroup(described *kmsg.DescribeGroupsResponseGroup, g kafkagroup.Gro
 func (s *Session) deleteGroups(r *kmsg.DeleteGroupsRequest) {
 	result := new(kmsg.DeleteGroupsResponse)
 	walk(s, distinct(r.Groups, itself), lookupCost, func(id *string) {
-		result.Groups = append(result.Groups, kmsg.DeleteGroupsResponseGroup{Group: *id, ErrorCode: s.checkGroup(*id, auth.Configure)})
+		result.Groups = append(result.Groups, kmsg.DeleteGroupsResponseGroup{Group: *id, ErrorCode: s.checkGroup(*id, acl.Delete)})
 	}, func() {
 		user, remote, vhost := s.conn.User(), s.peer.Info.Remote, s.conn.VHost()
 		s.offload(func() { // a group can have a hundred thousand offsets

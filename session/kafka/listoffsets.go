@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/acl"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 )
 
@@ -62,7 +62,7 @@ func (s *Session) listOffsets(r *kmsg.ListOffsetsRequest) {
 func (s *Session) listOffset(topic string, p *kmsg.ListOffsetsRequestTopicPartition, committed bool, found *kmsg.ListOffsetsResponseTopicPartition, searches map[*broker.Queue]timeSearch) {
 	found.Default()
 	found.Partition = p.Partition
-	q, e := s.partition(topic, p.Partition, auth.Read, auth.Write, auth.Configure)
+	q, e := s.partition(topic, p.Partition, acl.Describe)
 	if e != nil {
 		found.ErrorCode = e.Code
 		return

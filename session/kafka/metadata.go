@@ -8,16 +8,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/acl"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 )
 
 const maxTopicName = 249
-
-var (
-	anyRight  = []auth.Right{auth.Read, auth.Write, auth.Configure}
-	readRight = []auth.Right{auth.Read}
-)
 
 func validTopicName(name string) bool {
 	invalid := func(c rune) bool {
@@ -62,27 +57,26 @@ func (s *Session) listTopics(wanted bool, finish func([]*broker.KafkaTopic)) {
 	vhost := s.conn.VHost()
 	s.offload(func() { all = s.b.KafkaTopics(vhost) }, func() {
 		walk(s, all, 2*lookupCost, func(t **broker.KafkaTopic) {
-			if validTopicName((*t).Name) && s.mayUse((*t).Name, anyRight) {
+			if validTopicName((*t).Name) && s.mayUse((*t).Name, acl.Describe) {
 				visible = append(visible, *t)
 			}
 		}, func() { finish(visible) })
 	})
 }
 
-// unauthorized names a topic, or the stream of a foreign partition.
-func (s *Session) unauthorized(kind, name string, rights []auth.Right) *wire.Error {
-	return s.refused(wire.Errorf(wire.TopicAuthorizationFailed, "%s access to %s '%.255s' in vhost '%s' refused for user '%s'",
-		nameRights(rights), kind, name, s.conn.VHost(), s.conn.User()))
-}
-
 var errNoTopic = &wire.Error{Code: wire.UnknownTopicOrPartition, Text: "the topic or the partition does not exist"}
 
-// topic returns a topic on whose name the user has one of the rights. Without them, the user does
+// topic returns a topic on which the operation is permitted. Otherwise the user does
 // not learn whether it exists.
-func (s *Session) topic(name string, rights ...auth.Right) (*broker.KafkaTopic, *wire.Error) {
-	if !s.mayUse(name, rights) {
-		return nil, s.unauthorized("topic", name, rights)
+func (s *Session) topic(name string, op acl.Operation) (*broker.KafkaTopic, *wire.Error) {
+	if e := s.checkTopic(name, op); e != nil {
+		return nil, e
 	}
+	return s.existingTopic(name)
+}
+
+// existingTopic is findTopic with an error.
+func (s *Session) existingTopic(name string) (*broker.KafkaTopic, *wire.Error) {
 	if t := s.findTopic(name); t != nil {
 		return t, nil
 	}
@@ -90,21 +84,29 @@ func (s *Session) topic(name string, rights ...auth.Right) (*broker.KafkaTopic, 
 }
 
 // partition is topic for one partition.
-func (s *Session) partition(topic string, index int32, rights ...auth.Right) (*broker.Queue, *wire.Error) {
-	t, e := s.topic(topic, rights...)
+func (s *Session) partition(topic string, index int32, op acl.Operation) (*broker.Queue, *wire.Error) {
+	t, e := s.topic(topic, op)
 	if e != nil {
 		return nil, e
 	}
-	return s.partitionOf(t, index, rights)
+	return s.partitionOf(t, index, op)
 }
 
-// partitionOf requires that the user has one of the rights on the topic.
-func (s *Session) partitionOf(t *broker.KafkaTopic, index int32, rights []auth.Right) (*broker.Queue, *wire.Error) {
+// partitionOf requires that the operation is permitted on the topic.
+func (s *Session) partitionOf(t *broker.KafkaTopic, index int32, op acl.Operation) (*broker.Queue, *wire.Error) {
+	if index >= 0 && int(index) < len(t.Partitions) {
+		if e := s.checkPartition(t, int(index), op); e != nil {
+			return nil, s.topicError(e)
+		}
+	}
+	return s.existingPartition(t, index)
+}
+
+// existingPartition checks no permission.
+func (s *Session) existingPartition(t *broker.KafkaTopic, index int32) (*broker.Queue, *wire.Error) {
 	switch {
 	case index < 0 || int(index) >= len(t.Partitions):
 		return nil, errNoTopic
-	case t.Foreign(int(index)) && !s.mayUse(t.Streams[index], rights):
-		return nil, s.unauthorized("stream", t.Streams[index], rights)
 	case t.Partitions[index] == nil:
 		return nil, s.refused(wire.Errorf(wire.UnknownTopicOrPartition,
 			"partition %d of topic '%s' is offline because its stream was deleted; declare the stream '%s' again", index, t.Name, t.Streams[index]))
@@ -114,7 +116,7 @@ func (s *Session) partitionOf(t *broker.KafkaTopic, index int32, rights []auth.R
 
 // maySee is partition for a list, which omits a partition without logging a refusal.
 func (s *Session) maySee(t *broker.KafkaTopic, index int) bool {
-	return s.mayUse(t.Name, anyRight) && (!t.Foreign(index) || s.mayUse(t.Streams[index], anyRight))
+	return s.mayUse(t.Name, acl.Describe) && s.checkPartition(t, index, acl.Describe) == nil
 }
 
 func namedByID(t kmsg.MetadataRequestTopic) bool {
@@ -123,7 +125,7 @@ func namedByID(t kmsg.MetadataRequestTopic) bool {
 
 func (s *Session) metadata(r *kmsg.MetadataRequest) {
 	if r.Topics == nil || r.Version == 0 && len(r.Topics) == 0 {
-		s.listTopics(true, func(list []*broker.KafkaTopic) { s.describeTopics(list, nil) })
+		s.listTopics(true, func(list []*broker.KafkaTopic) { s.describeTopics(r, list, nil) })
 		return
 	}
 	const firstWithChoice = 4
@@ -146,18 +148,34 @@ func (s *Session) metadata(r *kmsg.MetadataRequest) {
 			}
 		}
 		if namedByID(*wanted) {
-			t, e := s.topicByID(wanted.TopicID, anyRight...)
+			t, e := s.topicByID(wanted.TopicID, acl.Describe)
 			code, _ := e.Fields()
 			done(t, code)
 		} else {
 			s.findOrCreateTopic(*wanted.Topic, create, &budget, done)
 		}
-	}, func() { s.describeTopics(found, failures) })
+	}, func() { s.describeTopics(r, found, failures) })
 }
 
 // describeTopics responds to Metadata. Each nil in topics stands for the next of the failures.
-func (s *Session) describeTopics(topics []*broker.KafkaTopic, failures []kmsg.MetadataResponseTopic) {
+func (s *Session) describeTopics(r *kmsg.MetadataRequest, topics []*broker.KafkaTopic, failures []kmsg.MetadataResponseTopic) {
+	if !r.IncludeTopicAuthorizedOperations {
+		s.respondMetadata(r, topics, failures, nil)
+		return
+	}
+	operations := map[*broker.KafkaTopic]int32{}
+	walk(s, topics, lookupCost, func(t **broker.KafkaTopic) {
+		if *t != nil {
+			operations[*t] = s.authorizedOperations(onTopic((*t).Name, acl.All))
+		}
+	}, func() { s.respondMetadata(r, topics, failures, operations) })
+}
+
+func (s *Session) respondMetadata(r *kmsg.MetadataRequest, topics []*broker.KafkaTopic, failures []kmsg.MetadataResponseTopic, operations map[*broker.KafkaTopic]int32) {
 	result, view := kmsg.NewMetadataResponse(), s.view()
+	if r.IncludeClusterAuthorizedOperations {
+		result.AuthorizedOperations = s.clusterOperations()
+	}
 	result.Brokers, result.ClusterID, result.ControllerID = view.brokers, new(broker.KafkaClusterID(s.b)), view.leader().NodeID
 	items := len(topics)
 	for _, t := range topics {
@@ -169,7 +187,9 @@ func (s *Session) describeTopics(topics []*broker.KafkaTopic, failures []kmsg.Me
 		sets := view.replicaSets()
 		for _, t := range topics {
 			if t != nil {
-				result.Topics = append(result.Topics, describeTopic(t, view, sets))
+				described := describeTopic(t, view, sets)
+				described.AuthorizedOperations = cmp.Or(operations[t], described.AuthorizedOperations)
+				result.Topics = append(result.Topics, described)
 				continue
 			}
 			result.Topics = append(result.Topics, failures[0])
@@ -179,7 +199,7 @@ func (s *Session) describeTopics(topics []*broker.KafkaTopic, failures []kmsg.Me
 	}, s.conn.AwaitTopology)
 }
 
-// findOrCreateTopic creates a missing topic if the user has the configure permission.
+// findOrCreateTopic creates a missing topic if the user may.
 func (s *Session) findOrCreateTopic(name string, create bool, budget *int, done func(*broker.KafkaTopic, int16)) {
 	if !validTopicName(name) {
 		done(nil, wire.InvalidTopic)
@@ -189,7 +209,7 @@ func (s *Session) findOrCreateTopic(name string, create bool, budget *int, done 
 		code, _ := e.Fields()
 		done(t, code)
 	}
-	switch t, e := s.topic(name, anyRight...); {
+	switch t, e := s.topic(name, acl.Describe); {
 	case e == errNoTopic && slices.Contains(internalTopics, name):
 		report(nil, s.refused(internalTopic(name)))
 	case e != errNoTopic || !create:
@@ -200,7 +220,7 @@ func (s *Session) findOrCreateTopic(name string, create bool, budget *int, done 
 		*budget -= s.opt.Partitions
 		s.createTopic(name, s.opt.Partitions, nil, func(e *wire.Error) {
 			if e == nil || e.Code == wire.TopicAlreadyExists {
-				report(s.topic(name, anyRight...))
+				report(s.topic(name, acl.Describe))
 			} else {
 				report(nil, e)
 			}
@@ -239,8 +259,9 @@ func (s *Session) findCoordinator(r *kmsg.FindCoordinatorRequest) {
 		var e *wire.Error
 		switch r.CoordinatorType {
 		case groupType:
+			e = s.checkCoordinator(groupID, key)
 		case transactionType: // unlike the response to InitProducerId, this one can give the cause
-			e = unusableTransactionalID(key)
+			e = cmp.Or(unusableTransactionalID(key), s.checkCoordinator(transactionID, key))
 		default:
 			e = errShareGroups
 		}
@@ -256,11 +277,12 @@ func (s *Session) findCoordinator(r *kmsg.FindCoordinatorRequest) {
 		result.ErrorCode, result.ErrorMessage = found.ErrorCode, found.ErrorMessage
 		result.NodeID, result.Host, result.Port = found.NodeID, found.Host, found.Port
 	}
-	for _, key := range distinct(r.CoordinatorKeys, itself) {
-		result.Coordinators = append(result.Coordinators, find(key))
-	}
-	if refusal != nil {
-		s.refused(refusal)
-	}
-	s.respond(result)
+	walk(s, distinct(r.CoordinatorKeys, itself), lookupCost, func(key *string) {
+		result.Coordinators = append(result.Coordinators, find(*key))
+	}, func() {
+		if refusal != nil {
+			s.refused(refusal)
+		}
+		s.respondBuilt(len(result.Coordinators), result, nil)
+	})
 }

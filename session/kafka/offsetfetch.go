@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/acl"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -75,7 +76,7 @@ func (f *offsetFetch) run(queries []offsetQuery, finish func()) {
 	}
 	s, q := f.s, &queries[0]
 	next := func() { f.run(queries[1:], finish) }
-	code := s.checkGroup(q.Group, anyRight...)
+	code := s.checkGroup(q.Group, acl.Describe)
 	if code == 0 {
 		code = s.groups.CheckFetch(q)
 	}
@@ -122,13 +123,14 @@ func (f *offsetFetch) addNamed(group string, refusal int16, p namedPartition) {
 		}
 		p.Name = t.Name
 	}
+	if refusal == 0 {
+		refusal, _ = s.checkTopic(p.Name, acl.Describe).Fields()
+	}
 	o, exists := s.groups.Offset(group, kafkagroup.Partition{Topic: p.Name, Index: p.Index})
 	topic := s.topicOf(&o)
 	switch {
 	case refusal != 0:
 		f.add(p, refusal, -1, "")
-	case !s.mayUse(p.Name, anyRight):
-		f.add(p, s.unauthorized("topic", p.Name, anyRight).Code, -1, "")
 	case f.requireStable && o.Unstable:
 		f.add(p, wire.UnstableOffsetCommit, -1, "")
 	case !exists || topic == nil || s.usesTopicIDs() && topic.UUID != p.ID:
@@ -136,7 +138,7 @@ func (f *offsetFetch) addNamed(group string, refusal int16, p namedPartition) {
 	case s.maySee(topic, int(p.Index)):
 		f.add(p, 0, o.Next, o.Metadata)
 	default:
-		f.add(p, s.unauthorized("stream", o.Stream.Name(), anyRight).Code, -1, "")
+		f.add(p, s.refused(wire.Errorf(wire.TopicAuthorizationFailed, "user '%s' may not see partition %d of topic '%s'", s.conn.User(), p.Index, p.Name)).Code, -1, "")
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/acl"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
 )
@@ -16,7 +16,7 @@ func (s *Session) readable(refusal int16, topic wire.Topic, index int32) (kafkag
 	if refusal != 0 {
 		return kafkagroup.Partition{}, nil, refusal
 	}
-	t, q, e := s.requestedPartition(topic, index, auth.Read)
+	t, q, e := s.requestedPartition(topic, index, acl.Read)
 	if e != nil {
 		return kafkagroup.Partition{}, nil, e.Code
 	}
@@ -33,7 +33,7 @@ func (s *Session) awaitOffsets() {
 }
 
 func (s *Session) commitOffsets(r *kmsg.OffsetCommitRequest) {
-	result, refusal, items := new(kmsg.OffsetCommitResponse), s.checkGroup(r.Group, auth.Read), 0
+	result, refusal, items := new(kmsg.OffsetCommitResponse), s.checkGroup(r.Group, acl.Read), 0
 	var results []kmsg.OffsetCommitResponseTopicPartition // of the current topic
 	var offsets []kafkagroup.Offset
 	var codes []*int16 // of offsets
@@ -67,7 +67,7 @@ func (s *Session) commitOffsets(r *kmsg.OffsetCommitRequest) {
 }
 
 func (s *Session) deleteOffsets(r *kmsg.OffsetDeleteRequest) {
-	result, items := &kmsg.OffsetDeleteResponse{ErrorCode: s.checkGroup(r.Group, auth.Configure)}, 0
+	result, items := &kmsg.OffsetDeleteResponse{ErrorCode: s.checkGroup(r.Group, acl.Delete)}, 0
 	if result.ErrorCode != 0 {
 		s.respond(result)
 		return

@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/acl"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 )
 
@@ -57,7 +57,7 @@ func (s *Session) produce() {
 		if s.closeIfVersionsChanged() {
 			return
 		}
-		p.denied = s.checkTransactionalID(id, auth.Write)
+		p.denied = s.checkTransactionalID(id, acl.Write)
 	}
 	if len(p.request.Partitions) > batchesPerTurn {
 		s.keepProduce()
@@ -118,7 +118,7 @@ func (s *Session) admitBatch(part *wire.ProducePartition) (b batch) {
 		b.err = wire.Errorf(wire.MessageTooLarge, "the record batch of %d bytes exceeds the limit of %d; see --max-message-size",
 			len(part.Records), s.opt.MaxMessageSize)
 	default:
-		b.topic, b.stream, b.err = s.requestedPartition(part.Topic, part.Index, auth.Write)
+		b.topic, b.stream, b.err = s.requestedPartition(part.Topic, part.Index, acl.Write)
 	}
 	if b.err == nil {
 		b.codec = b.stream.Stream().Settings().Batch.Codec

@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/acl"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 )
 
@@ -22,23 +22,23 @@ type reassignment struct {
 	view     clusterView
 	result   kmsg.AlterPartitionAssignmentsResponse
 	failures int
+	refusal  *wire.Error // of the whole request
 
 	// Of the current topic.
 	topic   *broker.KafkaTopic
-	refusal *wire.Error
 	results []kmsg.AlterPartitionAssignmentsResponseTopicPartition
 	factors map[*broker.Queue]int
 }
 
 // reassignPartitions reports errors by partition, because the Java client hides that of a whole request.
 func (s *Session) reassignPartitions(r *kmsg.AlterPartitionAssignmentsRequest) {
-	a := &reassignment{s: s, view: s.view()}
+	a := &reassignment{s: s, view: s.view(), refusal: s.checkCluster(acl.Alter, anyTag, "reassign partitions")}
 	a.result.AllowReplicationFactorChange = r.AllowReplicationFactorChange
 	items := len(r.Topics)
-	walkPartitions(s, r.Topics, 4*lookupCost, a.enter, func(_ *kmsg.AlterPartitionAssignmentsRequestTopic, p *kmsg.AlterPartitionAssignmentsRequestTopicPartition, i int) {
+	walkPartitions(s, r.Topics, 4*lookupCost, a.enter, func(t *kmsg.AlterPartitionAssignmentsRequestTopic, p *kmsg.AlterPartitionAssignmentsRequestTopicPartition, i int) {
 		items++
 		a.results[i].Partition = p.Partition
-		a.report(i, a.plan(p))
+		a.report(i, a.plan(t.Topic, p))
 		if i == len(a.results)-1 {
 			a.apply()
 		}
@@ -46,18 +46,17 @@ func (s *Session) reassignPartitions(r *kmsg.AlterPartitionAssignmentsRequest) {
 }
 
 func (a *reassignment) enter(t *kmsg.AlterPartitionAssignmentsRequestTopic) []kmsg.AlterPartitionAssignmentsRequestTopicPartition {
-	a.topic, a.refusal = a.s.topic(t.Topic, auth.Configure)
 	a.results = make([]kmsg.AlterPartitionAssignmentsResponseTopicPartition, len(t.Partitions))
 	a.factors = map[*broker.Queue]int{}
 	a.result.Topics = append(a.result.Topics, kmsg.AlterPartitionAssignmentsResponseTopic{Topic: t.Topic, Partitions: a.results})
 	return t.Partitions
 }
 
-func (a *reassignment) plan(p *kmsg.AlterPartitionAssignmentsRequestTopicPartition) *wire.Error {
+func (a *reassignment) plan(name string, p *kmsg.AlterPartitionAssignmentsRequestTopicPartition) *wire.Error {
 	if a.refusal != nil {
 		return a.refusal
 	}
-	q, e := a.s.partitionOf(a.topic, p.Partition, []auth.Right{auth.Configure})
+	t, q, e := a.s.administeredPartition(name, p.Partition, acl.Alter)
 	switch {
 	case e != nil || p.Replicas == nil:
 		return cmp.Or(e, errNoReassignment)
@@ -70,6 +69,9 @@ func (a *reassignment) plan(p *kmsg.AlterPartitionAssignmentsRequestTopicPartiti
 	}
 	if err := broker.CheckKafka44(a.s.b); err != nil {
 		return wire.Errorf(wire.InvalidReplicaAssignment, "cannot change the replication factor: %v", err)
+	}
+	if len(a.factors) == 0 { // the change fails if this topic has been replaced since
+		a.topic = t
 	}
 	a.factors[q] = len(p.Replicas)
 	return nil

@@ -4,7 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/acl"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 )
 
@@ -40,28 +40,27 @@ func (s *Session) findTopicByID(id [16]byte) *broker.KafkaTopic {
 }
 
 // topicByID is topic for an ID.
-func (s *Session) topicByID(id [16]byte, rights ...auth.Right) (*broker.KafkaTopic, *wire.Error) {
+func (s *Session) topicByID(id [16]byte, op acl.Operation) (*broker.KafkaTopic, *wire.Error) {
 	t := s.findTopicByID(id)
 	if t == nil {
 		return nil, errNoTopicID
 	}
-	if !s.mayUse(t.Name, rights) {
-		code := s.unauthorized("topic", t.Name, rights).Code // only the log gets the name
-		return nil, wire.Errorf(code, "%s access to the topic refused for user '%s'", nameRights(rights), s.conn.User())
+	if e := s.checkTopic(t.Name, op); e != nil { // only the log gets the name
+		return nil, wire.Errorf(e.Code, "%s access to the topic refused for user '%s'", op, s.conn.User())
 	}
 	return t, nil
 }
 
 // requestedPartition is partition for a request whose version decides between names and IDs. It also
 // returns the topic, unless that is missing or refused.
-func (s *Session) requestedPartition(named wire.Topic, index int32, rights ...auth.Right) (t *broker.KafkaTopic, q *broker.Queue, e *wire.Error) {
+func (s *Session) requestedPartition(named wire.Topic, index int32, op acl.Operation) (t *broker.KafkaTopic, q *broker.Queue, e *wire.Error) {
 	if s.usesTopicIDs() {
-		t, e = s.topicByID(named.ID, rights...)
+		t, e = s.topicByID(named.ID, op)
 	} else {
-		t, e = s.topic(named.Name, rights...)
+		t, e = s.topic(named.Name, op)
 	}
 	if e == nil {
-		q, e = s.partitionOf(t, index, rights)
+		q, e = s.partitionOf(t, index, op)
 	}
 	return t, q, e
 }

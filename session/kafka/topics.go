@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/acl"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 )
 
@@ -105,13 +105,20 @@ func (s *Session) describeCreated(t *kmsg.CreateTopicsRequestTopic, partitions i
 	if e != nil {
 		return created
 	}
+	topic := s.findTopic(t.Topic)
+	if topic != nil {
+		created.TopicID = topic.UUID
+	}
+	if !s.mayUse(t.Topic, acl.DescribeConfigs) {
+		created.ConfigErrorCode = wire.TopicAuthorizationFailed
+		return created
+	}
 	created.NumPartitions, created.ReplicationFactor = int32(partitions), int16(len(view.replicas)) // as in Metadata
 	if factor := requestedFactor(t); factor > 0 && view.hasFactors {
 		created.ReplicationFactor = int16(factor)
 	}
 	created.Configs = []kmsg.CreateTopicsResponseTopicConfig{}
-	if topic := s.findTopic(t.Topic); topic != nil {
-		created.TopicID = topic.UUID
+	if topic != nil {
 		for _, c := range s.topicConfigs(topic, false) {
 			created.Configs = append(created.Configs, kmsg.CreateTopicsResponseTopicConfig{
 				Name: c.Name, Value: c.Value, ReadOnly: c.ReadOnly, Source: int8(c.Source),
@@ -132,7 +139,11 @@ func (s *Session) planTopic(t *kmsg.CreateTopicsRequestTopic, view clusterView, 
 	if !validTopicName(t.Topic) {
 		return 0, nil, invalidTopicName(t.Topic)
 	}
-	switch _, e = s.topic(t.Topic, auth.Configure); {
+	e = s.topicError(broker.RightsOf(s.conn).AdmitTopicChange(acl.Create, t.Topic))
+	if e == nil {
+		_, e = s.existingTopic(t.Topic)
+	}
+	switch {
 	case e == nil:
 		e = topicExists(t.Topic)
 	case e != errNoTopic:
@@ -177,7 +188,7 @@ func (s *Session) createPartitions(r *kmsg.CreatePartitionsRequest) {
 	result, budget, view := new(kmsg.CreatePartitionsResponse), maxNewPartitions, s.view()
 	topics, repeated := findRepeated(r.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic })
 	walk(s, topics, lookupCost, func(wanted *kmsg.CreatePartitionsRequestTopic) {
-		t, e := s.topic(wanted.Topic, auth.Configure)
+		t, e := s.topic(wanted.Topic, acl.Alter)
 		if repeated[wanted.Topic] {
 			e = errRepeated
 		}
@@ -232,17 +243,26 @@ func deletedTopic(t kmsg.DeleteTopicsRequestTopic) string {
 // deleteTopic completes a result that has the requested name or ID.
 func (s *Session) deleteTopic(result *kmsg.DeleteTopicsResponseTopic) {
 	done := func(e *wire.Error) { result.ErrorCode, result.ErrorMessage = e.Fields() }
-	var t *broker.KafkaTopic
-	var e *wire.Error
-	if result.Topic != nil {
-		t, e = s.topic(*result.Topic, auth.Configure)
-	} else {
-		t, e = s.topicByID(result.TopicID, anyRight...) // the plan checks the right to delete
-	}
+	t, e := s.topicToDelete(result.Topic, result.TopicID)
 	if e != nil {
 		done(e)
 		return
 	}
 	result.Topic, result.TopicID = &t.Name, t.UUID
 	s.changeTopic(s.conn.PlanDeleteKafkaTopic(t), done)
+}
+
+// topicToDelete checks only that the user may know of the topic. The plan checks the deletion.
+func (s *Session) topicToDelete(name *string, id [16]byte) (*broker.KafkaTopic, *wire.Error) {
+	seesAll := s.allowedOnCluster(acl.Delete)
+	switch {
+	case name != nil && seesAll:
+		return s.existingTopic(*name)
+	case name != nil:
+		return s.topic(*name, acl.Describe)
+	}
+	if t := s.findTopicByID(id); t != nil && seesAll {
+		return t, nil
+	}
+	return s.topicByID(id, acl.Describe)
 }

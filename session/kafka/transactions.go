@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/internal/acl"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
 )
@@ -25,13 +25,13 @@ const maxInlineTransaction = 128
 // firstProduceOfVersion2 is the version of Produce from which a client uses transaction version 2.
 const firstProduceOfVersion2 = 12
 
-func (s *Session) checkTransactionalID(id string, rights ...auth.Right) *wire.Error {
+func (s *Session) checkTransactionalID(id string, op acl.Operation) *wire.Error {
 	if id != "" { // the coordinator refuses an empty ID with Kafka's code
 		if e := unusableTransactionalID(id); e != nil {
 			return e
 		}
 	}
-	return s.checkID(transactionID, id, rights)
+	return s.checkID(transactionID, id, op)
 }
 
 // unusableTransactionalID refuses an ID that no producer can have. librdkafka retries after
@@ -109,15 +109,24 @@ func abortableCode(code int16, known bool) int16 {
 	return code
 }
 
-// initProducer gives an idempotent producer a random ID, which is unique across restarts, failovers
-// and restored backups without being stored.
-func (s *Session) initProducer(r *kmsg.InitProducerIDRequest) {
-	if r.TransactionalID == nil {
+// initIdempotentProducer responds with a random ID, which is unique across restarts, failovers and
+// restored backups without being stored.
+func (s *Session) initIdempotentProducer() {
+	if s.hasPermissions() || s.allowedOnCluster(acl.IdempotentWrite) || broker.RightsOf(s.conn).Guard().AllowsAnyTopic(acl.Write) {
 		s.respond(&kmsg.InitProducerIDResponse{ProducerID: rand.Int64()})
 		return
 	}
+	e := s.refused(wire.Errorf(wire.ClusterAuthorizationFailed, "user '%s' cannot produce: no Kafka ACL allows write on a topic", s.conn.User()))
+	s.respond(&kmsg.InitProducerIDResponse{ErrorCode: e.Code, ProducerID: -1, ProducerEpoch: -1})
+}
+
+func (s *Session) initProducer(r *kmsg.InitProducerIDRequest) {
+	if r.TransactionalID == nil {
+		s.initIdempotentProducer()
+		return
+	}
 	id, producer := *r.TransactionalID, kafkagroup.Producer{ID: r.ProducerID, Epoch: r.ProducerEpoch}
-	refusal := s.checkTransactionalID(id, auth.Write)
+	refusal := s.checkTransactionalID(id, acl.Write)
 	if e := s.b.EnableKafkaTransactions(); e != nil && refusal == nil {
 		refusal = wire.Errorf(wire.UnsupportedVersion, "%v", e)
 	}
@@ -136,7 +145,7 @@ var errOtherPartition = &wire.Error{Code: wire.OperationNotAttempted, Text: "a p
 
 func (s *Session) addPartitionsToTransaction(r *kmsg.AddPartitionsToTxnRequest) {
 	result, partitions := new(kmsg.AddPartitionsToTxnResponse), map[*broker.Queue]kafkagroup.Partition{}
-	denied := s.checkTransactionalID(r.TransactionalID, auth.Write)
+	denied := s.checkTransactionalID(r.TransactionalID, acl.Write)
 	refusal, items := denied, 0
 	var results []kmsg.AddPartitionsToTxnResponseTopicPartition // of the current topic
 	enter := func(t *kmsg.AddPartitionsToTxnRequestTopic) []int32 {
@@ -158,7 +167,7 @@ func (s *Session) addPartitionsToTransaction(r *kmsg.AddPartitionsToTxnRequest) 
 		if denied != nil {
 			return
 		}
-		q, e := s.partition(t.Topic, *index, auth.Write)
+		q, e := s.partition(t.Topic, *index, acl.Write)
 		if e != nil {
 			results[i].ErrorCode, refusal = e.Code, errOtherPartition
 			return
@@ -173,10 +182,10 @@ func (s *Session) addPartitionsToTransaction(r *kmsg.AddPartitionsToTxnRequest) 
 
 // checkTransactionalGroup checks the permissions for committing a group's offsets in a transaction.
 func (s *Session) checkTransactionalGroup(id, group string) *wire.Error {
-	if e := s.checkTransactionalID(id, auth.Write); e != nil {
+	if e := s.checkTransactionalID(id, acl.Write); e != nil {
 		return e
 	}
-	if code := s.checkGroup(group, auth.Read); code != 0 {
+	if code := s.checkGroup(group, acl.Read); code != 0 {
 		return wire.Errorf(code, "the transaction cannot commit offsets of group %.255q", group)
 	}
 	return nil
@@ -235,7 +244,7 @@ func (s *Session) endTransaction(r *kmsg.EndTxnRequest) {
 		producer, e = s.groups.EndEpoch(id, producer, r.Commit)
 		return e
 	}
-	s.changeTransaction(id, 0, s.checkTransactionalID(id, auth.Write), s.inOrder(id, producer, end), func(code int16) response {
+	s.changeTransaction(id, 0, s.checkTransactionalID(id, acl.Write), s.inOrder(id, producer, end), func(code int16) response {
 		if code != 0 {
 			return &kmsg.EndTxnResponse{ErrorCode: fencedCode(code, r.Version >= 2), ProducerID: -1, ProducerEpoch: -1}
 		}

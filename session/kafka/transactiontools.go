@@ -1,13 +1,14 @@
 package kafka
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/acl"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
 )
@@ -46,7 +47,7 @@ func (s *Session) listTransactions(r *kmsg.ListTransactionsRequest) {
 			case len(states) > 0 && !states[t.State]:
 			case len(producers) > 0 && !producers[t.Producer.ID]:
 			case r.DurationFilterMillis >= 0 && now-t.Started <= r.DurationFilterMillis:
-			case s.checkTransactionalID(t.ID, anyRight...) == nil:
+			case s.checkTransactionalID(t.ID, acl.Describe) == nil:
 				result.TransactionStates = append(result.TransactionStates, kmsg.ListTransactionsResponseTransactionState{
 					TransactionalID: t.ID, ProducerID: t.Producer.ID, TransactionState: t.State,
 				})
@@ -79,7 +80,7 @@ func (s *Session) describeTransactions(r *kmsg.DescribeTransactionsRequest) {
 		described = &result.TransactionStates[len(result.TransactionStates)-1]
 		items++
 		t, exists := s.groups.Transaction(*id)
-		if e := s.checkTransactionalID(*id, anyRight...); e != nil {
+		if e := s.checkTransactionalID(*id, acl.Describe); e != nil {
 			described.ErrorCode = s.refused(e).Code
 			return nil
 		}
@@ -95,7 +96,7 @@ func (s *Session) describeTransactions(r *kmsg.DescribeTransactionsRequest) {
 		return t.Partitions()
 	}
 	walkPartitions(s, distinct(r.TransactionalIDs, itself), groupCost, enter, func(_ *string, p *kafkagroup.TransactionPartition, _ int) {
-		if _, e := s.partition(p.Topic, p.Index, anyRight...); e != nil {
+		if _, e := s.partition(p.Topic, p.Index, acl.Describe); e != nil {
 			return
 		}
 		if n := len(described.Topics); n == 0 || described.Topics[n-1].Topic != p.Topic {
@@ -119,7 +120,7 @@ func (s *Session) describeProducers(r *kmsg.DescribeProducersRequest) {
 	}
 	walkPartitions(s, r.Topics, groupCost, enter, func(t *kmsg.DescribeProducersRequestTopic, index *int32, i int) {
 		described := &results[i]
-		q, e := s.partition(t.Topic, *index, auth.Read)
+		q, e := s.partition(t.Topic, *index, acl.Read)
 		if e == nil && seen[q] {
 			e = wire.Errorf(wire.InvalidRequest, "the request names the partition twice")
 		}
@@ -150,8 +151,11 @@ func (s *Session) writeMarkers(r *kmsg.WriteTxnMarkersRequest) {
 		t, open = s.groups.TransactionOf(r.Markers[0].ProducerID)
 		refusal = wire.Errorf(wire.InvalidTransactionState, "producer %d has no open transaction", r.Markers[0].ProducerID)
 		if open {
-			refusal = s.checkTransactionalID(t.ID, auth.Write, auth.Configure)
+			refusal = s.checkAbort(t.ID)
 		}
+	}
+	if !s.allowedOnCluster(acl.ClusterAction) {
+		refusal = cmp.Or(s.checkCluster(acl.Alter, anyTag, "abort a transaction"), refusal)
 	}
 	user, remote, vhost := s.conn.User(), s.peer.Info.Remote, s.conn.VHost()
 	s.changeTransaction(t.ID, 0, refusal, func() *wire.Error {
@@ -161,6 +165,15 @@ func (s *Session) writeMarkers(r *kmsg.WriteTxnMarkersRequest) {
 		}
 		return kafkagroup.WithoutFenced(e)
 	}, func(code int16) response { return markerResults(r, code) })
+}
+
+// checkAbort admits Kafka's ACLs on the cluster, and the write or configure permission on the ID.
+func (s *Session) checkAbort(id string) *wire.Error {
+	configures := s.admits(s.onID(transactionID, id, acl.Alter)) && !s.decide(acl.TransactionalID, id).Denied.Has(acl.Write)
+	if configures || s.allowedOnCluster(acl.Alter) || s.allowedOnCluster(acl.ClusterAction) {
+		return nil
+	}
+	return s.checkTransactionalID(id, acl.Write)
 }
 
 // markerResults gives all partitions of a request the same error code.

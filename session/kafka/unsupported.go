@@ -12,9 +12,6 @@ import (
 // OffsetForLeaderEpoch, must not be added.
 
 var (
-	// MirrorMaker and UIs take this code to mean that there are no ACLs to copy or show.
-	errACLs = wire.Errorf(wire.SecurityDisabled,
-		"FireMQ has permissions instead of ACLs; use firemq ctl set-permissions")
 	errQuotas = wire.Errorf(wire.InvalidRequest,
 		"FireMQ does not support client quotas; limit connections with firemq ctl set-user-limit")
 	errDelegation = wire.Errorf(wire.DelegationTokenAuthDisabled,
@@ -31,35 +28,6 @@ func explain(e *wire.Error, position int) (code int16, message *string) {
 		return e.Code, nil
 	}
 	return e.Fields()
-}
-
-// describeACLs does not log, because MirrorMaker and UIs ask periodically.
-func (s *Session) describeACLs(*kmsg.DescribeACLsRequest) {
-	result := new(kmsg.DescribeACLsResponse)
-	result.ErrorCode, result.ErrorMessage = errACLs.Fields()
-	s.respond(result)
-}
-
-func (s *Session) createACLs(r *kmsg.CreateACLsRequest) {
-	s.refused(errACLs)
-	s.respondWith(len(r.Creations), func() response {
-		results := make([]kmsg.CreateACLsResponseResult, len(r.Creations))
-		for i := range results {
-			results[i].ErrorCode, results[i].ErrorMessage = explain(errACLs, i)
-		}
-		return &kmsg.CreateACLsResponse{Results: results}
-	}, nil)
-}
-
-func (s *Session) deleteACLs(r *kmsg.DeleteACLsRequest) {
-	s.refused(errACLs)
-	s.respondWith(len(r.Filters), func() response {
-		results := make([]kmsg.DeleteACLsResponseResult, len(r.Filters))
-		for i := range results {
-			results[i].ErrorCode, results[i].ErrorMessage = explain(errACLs, i)
-		}
-		return &kmsg.DeleteACLsResponse{Results: results}
-	}, nil)
 }
 
 func (s *Session) alterQuotas(r *kmsg.AlterClientQuotasRequest) {

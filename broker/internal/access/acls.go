@@ -92,8 +92,6 @@ func (q *Request) patternName() string {
 func (r *Rights) Admits(q Request) bool {
 	d := r.Guard().Decide(q.Resource, q.Name)
 	switch {
-	case q.Operation == acl.Create && r.AdmitsOnCluster(acl.Create, false): // in Kafka, this outranks a topic's Deny
-		return true
 	case d.Denied.Has(q.Operation):
 		return false
 	case d.Allowed.Has(q.Operation):
@@ -112,16 +110,19 @@ func (r *Rights) Admit(q Request) *base.Error {
 	if r.Admits(q) {
 		return nil
 	}
-	noun := q.Resource.String()
 	if q.Resource == acl.TransactionalID {
-		noun = "transactional ID"
+		return r.refuseRequest(q, "transactional ID")
 	}
+	return r.refuseRequest(q, q.Resource.String())
+}
+
+func (r *Rights) refuseRequest(q Request, noun string) *base.Error {
 	// A producer's first request needs any of the rights, and naming only one would suggest the wrong grant.
 	rights := "read or write or configure"
 	if len(q.rights()) == 1 {
 		rights = q.rights()[0].String()
 	}
-	text := fmt.Sprintf("%s access to %s '%s' in vhost '%s' refused for user '%s'", rights, noun, q.patternName(), r.info.VHost, r.user.Name())
+	text := fmt.Sprintf("%s access to %s '%.300s' in vhost '%s' refused for user '%s'", rights, noun, q.patternName(), r.info.VHost, r.user.Name())
 	switch g := r.Guard(); {
 	case g.Decide(q.Resource, q.Name).Denied.Has(q.Operation):
 		return base.MissingPermission(fmt.Sprintf("%s: a Kafka ACL denies %s", text, q.Operation), false)
@@ -141,7 +142,7 @@ func (r *Rights) AdmitPartition(op acl.Operation, stream string, foreign bool) *
 	if r.Admits(q) {
 		return nil
 	}
-	return r.refusal(OnQueue(q.rights()[0], stream), r.backend != nil && r.backend.failed)
+	return r.refuseRequest(q, "stream")
 }
 
 // AdmitsOnCluster decides an operation on the cluster. withoutACL is the result if no ACL matches.
@@ -150,8 +151,25 @@ func (r *Rights) AdmitsOnCluster(op acl.Operation, withoutACL bool) bool {
 	return !d.Denied.Has(op) && (d.Allowed.Has(op) || withoutACL)
 }
 
-// AdmitsOnExchange decides a right on the exchange of a topic on which op has been admitted.
-func (r *Rights) AdmitsOnExchange(op acl.Operation, right auth.Right, topic string) bool {
-	allowed := r.Guard().Decide(acl.Topic, topic).Allowed.Has(op) || op == acl.Create && r.AdmitsOnCluster(op, false)
-	return allowed || r.Permits(OnExchange(right, topic))
+// AdmitsAllTopics reports whether an ACL on the cluster lets the user create or delete any topic. As in
+// Kafka, that outranks the topic's own ACLs.
+func (r *Rights) AdmitsAllTopics(op acl.Operation) bool {
+	return (op == acl.Create || op == acl.Delete) && r.AdmitsOnCluster(op, false)
+}
+
+// AdmitTopicChange is Admit for a change of a topic itself, as opposed to its records.
+func (r *Rights) AdmitTopicChange(op acl.Operation, topic string) *base.Error {
+	if r.AdmitsAllTopics(op) {
+		return nil
+	}
+	return r.Admit(OnKafkaTopic(op, topic))
+}
+
+// AdmitExchange checks a right on the exchange of a topic whose change has been admitted. An Allow on
+// the topic includes its exchange. Error: AccessRefused.
+func (r *Rights) AdmitExchange(op acl.Operation, right auth.Right, topic string) *base.Error {
+	if r.AdmitsAllTopics(op) || r.Guard().Decide(acl.Topic, topic).Allowed.Has(op) {
+		return nil
+	}
+	return r.AllowExchange(right, topic)
 }
