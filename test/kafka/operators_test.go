@@ -39,8 +39,6 @@ func operatorTools(s *scene) {
 		{"configs --alter --user alice --delete-config SCRAM-SHA-256", `Completed`},
 		{"! configs --alter --user alice --delete-config SCRAM-SHA-256", `ResourceNotFound`},
 		{"configs --describe --user alice", `'alice' are SCRAM-SHA-512=iterations=4096\n$`},
-		{"! acls --list", `SecurityDisabledException`},
-		{"! acls --add --allow-principal User:alice --operation Read --topic operator-tools", `SecurityDisabledException`},
 	})
 }
 
@@ -52,7 +50,6 @@ func TestInteropUnsupportedFeaturesFailAtOnce(t *testing.T) {
 	s.startCustomGroup()
 	empty := writeFile(t, nil)
 	s.runTools([]toolStep{
-		{"! acls --remove --force --topic unsupported", `use firemq ctl set-permissions`},
 		{"! configs --alter --user guest --add-config producer_byte_rate=1024", `does not support client quotas`},
 		{"! delegation-tokens --describe --command-config " + empty, `Delegation Token feature is not enabled`},
 		{"! delegation-tokens --create --max-life-time-period -1 --command-config " + empty, `Delegation Token feature is not enabled`},

@@ -257,12 +257,16 @@ func TestRollingUpgrade(t *testing.T) {
 		for _, name := range []string{"a", "c"} { // until the end, the first is new and the second is old
 			c.Leader(t).API.Call(t, "POST", "/api/cluster/transfer", `{"node": "`+name+`"}`)
 			round()
+			if name == "a" && n != c[2] {
+				newScene(t, c[0].Addr("kafka"), "none").checkACLsNeedAllNodes(c[0], false)
+			}
 		}
 	}
 	s := newScene(t, c[0].Addr("kafka"), topics[1])
 	s.await("cluster version 9", true, func() any {
 		return strings.Contains(c[0].API.Call(t, "GET", "/api/cluster", ""), `"cluster_version":9`)
 	})
+	s.checkACLsNeedAllNodes(c.Leader(t), true)
 	s.reshape(c[0])
 	leader := c.Leader(t)
 	leader.Kill()

@@ -26,10 +26,10 @@ def failure(action):
 admin = AdminClient(BASE)
 acl = AclBinding(
     ResourceType.TOPIC, TOPIC, ResourcePatternType.LITERAL,
-    "User:alice", "*", AclOperation.READ, AclPermissionType.ALLOW,
+    "Group:staff", "*", AclOperation.READ, AclPermissionType.ALLOW,
 )
 error = failure(admin.create_acls([acl])[acl].result)
-assert error.code() == KafkaError.SECURITY_DISABLED and "set-permissions" in error.str(), error
+assert error.code() == KafkaError.INVALID_REQUEST and "User:NAME" in error.str(), error
 
 consumer = Consumer(BASE | {"group.id": TOPIC, "group.protocol": "consumer"})
 consumer.subscribe([TOPIC])
