@@ -55,8 +55,10 @@ func TestInteropUnsupportedFeaturesFailAtOnce(t *testing.T) {
 		{"! delegation-tokens --create --max-life-time-period -1 --command-config " + empty, `Delegation Token feature is not enabled`},
 		{"! features --bootstrap-server ADDRESS upgrade --feature share.version=1", `does not support UPDATE_FEATURES`},
 		{"! console-consumer --topic unsupported --group unsupported --consumer-property group.protocol=consumer", `has members of the classic protocol`},
-		{"! console-share-consumer --topic unsupported", `does not support the share group protocol`},
 	})
+	// This client logs the error at once, but its poll does not return.
+	share := s.java("org.apache.kafka.tools.consumer.ConsoleShareConsumer", "--bootstrap-server", s.addr, "--topic", s.name)
+	brokertest.Spawn(t, share).AwaitLog(t, "does not support the share group protocol")
 	python := brokertest.Need(s, ".cache", "python-kafka", "bin", "python")
 	s.equal("librdkafka", s.run(exec.CommandContext(s.ctx, python, "python/unsupported.py", s.addr, s.name), ""), "passed\n")
 }

@@ -18,7 +18,6 @@ public class Tools {
       Map.entry("producer-perf-test", "org.apache.kafka.tools.ProducerPerformance"),
       Map.entry("consumer-perf-test", "org.apache.kafka.tools.ConsumerPerformance"),
       Map.entry("consumer-groups", "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand"),
-      Map.entry("console-share-consumer", "org.apache.kafka.tools.consumer.ConsoleShareConsumer"),
       Map.entry("acls", "org.apache.kafka.tools.AclCommand"),
       Map.entry("cluster", "org.apache.kafka.tools.ClusterTool"),
       Map.entry("delegation-tokens", "org.apache.kafka.tools.DelegationTokenCommand"),
