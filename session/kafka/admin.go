@@ -128,7 +128,7 @@ func (s *Session) electLeaders(r *kmsg.ElectLeadersRequest) {
 			_, _, e = s.administeredPartition(t.Topic, *index, acl.Describe)
 		}
 		results[i] = kmsg.ElectLeadersResponseTopicPartition{Partition: *index, ErrorCode: wire.ElectionNotNeeded}
-		if e != nil {
+		if e != nil && e != errOffsetsTopic {
 			results[i].ErrorCode = e.Code
 		}
 	}, func() { s.respondBuilt(items, result, nil) })

@@ -113,6 +113,10 @@ func (s *Session) describeConfigs(r *kmsg.DescribeConfigsRequest) {
 			if e == nil {
 				described.Configs = s.topicConfigs(t, r.IncludeSynonyms)
 			}
+			if e == errOffsetsTopic {
+				described.Configs = s.offsetsTopicConfigs()
+				e = nil
+			}
 		}
 		described.Configs = selectConfigs(described.Configs, wanted.ConfigNames)
 		described.ErrorCode, described.ErrorMessage = e.Fields()

@@ -64,6 +64,7 @@ type fetch struct {
 	pinned  int  // capacity of their buffers
 
 	downloads int // that the current read has passed
+	virtual   virtualFetch
 }
 
 func newFetcher(s *Session) *fetcher {
@@ -135,6 +136,7 @@ func (f *fetcher) run() {
 	for expired := f.wait <= 0; !f.read() && !expired; {
 		select {
 		case <-f.signal:
+		case <-f.virtual.changed:
 		case <-f.timer.C:
 			expired = true
 		case <-f.s.quit:
@@ -144,7 +146,9 @@ func (f *fetcher) run() {
 			break // a new Deny may cover the new records, so the client must ask again
 		}
 	}
-	f.send()
+	if f.awaitVirtual() {
+		f.send()
+	}
 }
 
 // checkPending finds the errors that need no read, so that a full response does not postpone them.
@@ -154,7 +158,9 @@ func (f *fetcher) checkPending() (beyondEnd bool) {
 		if !p.included {
 			continue
 		}
-		if p.code == 0 {
+		if p.code == 0 && p.virtual {
+			beyondEnd = f.beginVirtual(p) || beyondEnd
+		} else if p.code == 0 {
 			_, next := p.stream.Stream().Range() // the cursor checks the start, which can move later
 			if p.offset < 0 || p.offset > int64(next) {
 				p.code = wire.OffsetOutOfRange
@@ -206,6 +212,10 @@ func (f *fetcher) read() (due bool) {
 func (f *fetcher) readPartition(p *fetchPartition, converter *broker.KafkaConverter) {
 	f.reads++
 	f.visit(p)
+	if p.virtual {
+		f.readVirtual(p)
+		return
+	}
 	if p.cursor == nil {
 		p.cursor = p.stream.NewKafkaCursor(func() { f.wake(p) })
 	}
@@ -250,14 +260,14 @@ func (f *fetcher) report() []*fetchPartition {
 	if f.full {
 		for _, p := range f.listed {
 			if p.visited || p.pending || p.code != 0 { // the others are idle
-				p.updateRange()
+				f.updateRange(p)
 			}
 		}
 		return f.listed
 	}
 	var changed []*fetchPartition
 	for _, p := range f.visited {
-		if p.updateRange() || p.code != 0 || p.records.Size() > 0 {
+		if f.updateRange(p) || p.code != 0 || p.records.Size() > 0 {
 			changed = append(changed, p)
 		}
 	}
@@ -268,10 +278,12 @@ func (f *fetcher) report() []*fetchPartition {
 }
 
 // updateRange follows the read, so that the range covers the records.
-func (p *fetchPartition) updateRange() (changed bool) {
+func (f *fetcher) updateRange(p *fetchPartition) (changed bool) {
 	old := p.reported
 	p.reported = unknownRange
-	if p.code == 0 {
+	if p.code == 0 && p.virtual {
+		p.reported = f.virtual.offsets
+	} else if p.code == 0 {
 		first, stable, next := p.stream.Stream().Offsets()
 		// A cursor can finish segments that are beyond the size limit.
 		p.reported = offsetRange{min(int64(first), p.offset), int64(stable), int64(next)}
@@ -291,7 +303,7 @@ func (f *fetcher) send() {
 			HighWatermark: p.reported.highWatermark, LastStable: p.reported.lastStable, LogStart: p.reported.logStart,
 			Aborted: p.records.Aborted,
 		}
-		if p.records.Size() > 0 {
+		if p.records.Size() > 0 && !p.virtual {
 			f.s.ch.CountFetched(p.cursor)
 		}
 	}

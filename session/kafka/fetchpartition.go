@@ -50,6 +50,7 @@ type fetchPartition struct {
 
 	stream   *broker.Queue       // nil if the partition is missing or the user may not read it
 	cursor   *broker.KafkaCursor // nil until the first read
+	virtual  bool                // it has neither; see fetchvirtual.go
 	code     int16
 	pending  bool
 	reported offsetRange // in the last response that had the partition

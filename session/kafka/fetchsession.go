@@ -164,7 +164,8 @@ func (f *fetcher) resolve(p *fetchPartition) {
 		p.closeCursor()
 	}
 	p.stream, p.code = q, 0
-	if e != nil {
+	p.virtual = e == errOffsetsTopic
+	if e != nil && !p.virtual {
 		p.code = e.Code
 	}
 }

@@ -63,6 +63,10 @@ func (s *Session) listOffset(topic string, p *kmsg.ListOffsetsRequestTopicPartit
 	found.Default()
 	found.Partition = p.Partition
 	q, e := s.partition(topic, p.Partition, acl.Describe)
+	if e == errOffsetsTopic && searches[nil].result == nil { // it has no stream
+		searches[nil] = timeSearch{timestamp: p.Timestamp, result: found}
+		return
+	}
 	if e != nil {
 		found.ErrorCode = e.Code
 		return
@@ -142,6 +146,10 @@ func (p partialSearch) reuse(q *broker.Queue, search timeSearch) bool {
 
 // searchTimes reads from disk. Searches in offloaded streams run in parallel, because they mostly wait.
 func (s *Session) searchTimes(searches map[*broker.Queue]timeSearch, limit time.Duration) {
+	if search, virtual := searches[nil]; virtual {
+		s.searchLog(search)
+		delete(searches, nil)
+	}
 	var running sync.WaitGroup
 	slots := make(chan struct{}, maxColdPartitions)
 	began := time.Now()

@@ -26,9 +26,9 @@ func invalidTopicName(name string) *wire.Error {
 	return wire.Errorf(wire.InvalidTopic, "invalid topic name %.255q: use 1 to %d letters, digits, dots, underscores and hyphens", name, maxTopicName)
 }
 
-// internalTopics cannot be created. A lag monitor would read such a topic, and report no groups and no
+// internalTopics cannot be created. A monitor would read such a topic, and report no state and no
 // error. A stream that has one of these names stays available.
-var internalTopics = []string{"__consumer_offsets", "__transaction_state", "__share_group_state", quorumTopic}
+var internalTopics = []string{"__transaction_state", "__share_group_state", quorumTopic}
 
 func internalTopic(name string) *wire.Error {
 	return wire.Errorf(wire.InvalidTopic,
@@ -80,14 +80,14 @@ func (s *Session) existingTopic(name string) (*broker.KafkaTopic, *wire.Error) {
 	if t := s.findTopic(name); t != nil {
 		return t, nil
 	}
-	return nil, errNoTopic
+	return nil, s.missingTopic(name)
 }
 
 // partition is topic for one partition.
 func (s *Session) partition(topic string, index int32, op acl.Operation) (*broker.Queue, *wire.Error) {
 	t, e := s.topic(topic, op)
 	if e != nil {
-		return nil, e
+		return nil, missingPartition(e, index)
 	}
 	return s.partitionOf(t, index, op)
 }
@@ -125,7 +125,7 @@ func namedByID(t kmsg.MetadataRequestTopic) bool {
 
 func (s *Session) metadata(r *kmsg.MetadataRequest) {
 	if r.Topics == nil || r.Version == 0 && len(r.Topics) == 0 {
-		s.listTopics(true, func(list []*broker.KafkaTopic) { s.describeTopics(r, list, nil) })
+		s.listTopics(true, func(list []*broker.KafkaTopic) { s.describeTopics(r, s.withOffsetsTopic(list), nil) })
 		return
 	}
 	const firstWithChoice = 4
@@ -149,6 +149,9 @@ func (s *Session) metadata(r *kmsg.MetadataRequest) {
 		}
 		if namedByID(*wanted) {
 			t, e := s.topicByID(wanted.TopicID, acl.Describe)
+			if e == errOffsetsTopic {
+				t = offsetsTopic
+			}
 			code, _ := e.Fields()
 			done(t, code)
 		} else {
@@ -210,6 +213,8 @@ func (s *Session) findOrCreateTopic(name string, create bool, budget *int, done 
 		done(t, code)
 	}
 	switch t, e := s.topic(name, acl.Describe); {
+	case e == errOffsetsTopic:
+		report(offsetsTopic, nil)
 	case e == errNoTopic && slices.Contains(internalTopics, name):
 		report(nil, s.refused(internalTopic(name)))
 	case e != errNoTopic || !create:
@@ -230,6 +235,9 @@ func (s *Session) findOrCreateTopic(name string, create bool, budget *int, done 
 
 // describeTopic leaves the leader epoch unknown; see kafka.Batch.Place.
 func describeTopic(t *broker.KafkaTopic, view clusterView, sets []replicaSet) kmsg.MetadataResponseTopic {
+	if t == offsetsTopic {
+		return describeOffsetsTopic(view)
+	}
 	described := kmsg.NewMetadataResponseTopic()
 	described.Topic, described.TopicID = &t.Name, t.UUID
 	described.Partitions = make([]kmsg.MetadataResponseTopicPartition, 0, len(t.Partitions))

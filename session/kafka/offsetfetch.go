@@ -85,7 +85,7 @@ func (f *offsetFetch) run(queries []offsetQuery, finish func()) {
 	s.conn.Charge(groupCost)
 	if q.Topics == nil && code == 0 {
 		var all []kafkagroup.Offset
-		s.offload(func() { all = s.groups.Offsets(q.Group) }, func() { walk(s, all, 2*lookupCost, f.addListed, next) })
+		s.offload(func() { all = s.allOffsets(q.Group) }, func() { walk(s, all, 2*lookupCost, f.addListed, next) })
 		return
 	}
 	seen := map[namedPartition]bool{} // repetitions could make the response very large
@@ -117,6 +117,9 @@ func (f *offsetFetch) addNamed(group string, refusal int16, p namedPartition) {
 	s := f.s
 	if s.usesTopicIDs() {
 		t := s.findTopicByID(p.ID)
+		if s.isOffsetsTopic(p.ID) {
+			t = offsetsTopic
+		}
 		if t == nil {
 			f.add(p, cmp.Or(refusal, wire.UnknownTopicID), -1, "")
 			return
@@ -158,6 +161,9 @@ func (f *offsetFetch) add(p namedPartition, code int16, next int64, metadata str
 // topic, and a new topic can have it at another index.
 func (s *Session) topicOf(o *kafkagroup.Offset) *broker.KafkaTopic {
 	t := s.findTopic(o.Topic)
+	if t == nil && o.Topic == offsetsTopic.Name {
+		t = offsetsTopic
+	}
 	if t == nil || int(o.Index) >= len(t.Partitions) || t.Partitions[o.Index] != o.Stream {
 		return nil
 	}

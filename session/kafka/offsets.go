@@ -17,6 +17,9 @@ func (s *Session) readable(refusal int16, topic wire.Topic, index int32) (kafkag
 		return kafkagroup.Partition{}, nil, refusal
 	}
 	t, q, e := s.requestedPartition(topic, index, acl.Read)
+	if e == errOffsetsTopic {
+		return kafkagroup.Partition{Topic: offsetsTopic.Name}, nil, 0
+	}
 	if e != nil {
 		return kafkagroup.Partition{}, nil, e.Code
 	}

@@ -42,6 +42,9 @@ func (s *Session) findTopicByID(id [16]byte) *broker.KafkaTopic {
 // topicByID is topic for an ID.
 func (s *Session) topicByID(id [16]byte, op acl.Operation) (*broker.KafkaTopic, *wire.Error) {
 	t := s.findTopicByID(id)
+	if t == nil && s.isOffsetsTopic(id) {
+		return s.topic(offsetsTopic.Name, op)
+	}
 	if t == nil {
 		return nil, errNoTopicID
 	}
@@ -62,5 +65,5 @@ func (s *Session) requestedPartition(named wire.Topic, index int32, op acl.Opera
 	if e == nil {
 		q, e = s.partitionOf(t, index, op)
 	}
-	return t, q, e
+	return t, q, missingPartition(e, index)
 }

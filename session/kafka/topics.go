@@ -144,7 +144,7 @@ func (s *Session) planTopic(t *kmsg.CreateTopicsRequestTopic, view clusterView, 
 		_, e = s.existingTopic(t.Topic)
 	}
 	switch {
-	case e == nil:
+	case e == nil || e == errOffsetsTopic:
 		e = topicExists(t.Topic)
 	case e != errNoTopic:
 	case slices.Contains(internalTopics, t.Topic):

@@ -125,6 +125,9 @@ func (s *Session) describeProducers(r *kmsg.DescribeProducersRequest) {
 			e = wire.Errorf(wire.InvalidRequest, "the request names the partition twice")
 		}
 		described.Partition = *index
+		if e == errOffsetsTopic { // it has no producers
+			return
+		}
 		described.ErrorCode, described.ErrorMessage = e.Fields()
 		if e != nil {
 			return

@@ -42,7 +42,7 @@ var goScenarios = scenarios{
 	"timestamp-limits": timestampLimits, "append-time": appendTime, "topic-compression": topicCompression,
 	"exact-retention": exactRetention, "topic-names": topicNames,
 	"future-timestamps": futureTimestamps, "transaction-epochs": transactionEpochs, "transaction-timeout": transactionTimeout,
-	"offset-order": offsetOrder, "deleted-offsets": deletedOffsets,
+	"offset-order": offsetOrder, "deleted-offsets": deletedOffsets, "offsets-topic": offsetsTopic, "offsets-topic-admin": offsetsTopicAdmin,
 	"consumer-rebalance": consumerRebalance, "consumer-errors": consumerErrors, "consumer-static": consumerStatic,
 	"consumer-pattern": consumerPattern, "consumer-conversion": consumerConversion, "consumer-settings": consumerSettings,
 	"consumer-commit-epochs": consumerCommitEpochs, "mixed-group": mixedGroup, "mixed-static": mixedStatic, "mixed-refusals": mixedRefusals,

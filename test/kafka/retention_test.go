@@ -90,7 +90,7 @@ func checkPartitionAddress(t *testing.T, key string, flags ...string) {
 
 func TestInternalTopicsAreReserved(t *testing.T) {
 	t.Parallel()
-	s := newScene(t, startFireMQ(t).Addr("kafka"), "__consumer_offsets")
+	s := newScene(t, startFireMQ(t).Addr("kafka"), "__share_group_state")
 	request := &kmsg.MetadataRequest{AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: &s.name}}}
 	s.wantCode("Metadata", call[*kmsg.MetadataResponse](s.dial(), request).Topics[0].ErrorCode, kerr.InvalidTopicException)
 	_, err := s.admin.CreateTopic(s.ctx, 1, -1, nil, "__transaction_state")

@@ -41,6 +41,9 @@ func (r *KafkaRecords) Size() int { return r.size }
 // Memory returns the capacity of the buffers that hold the batches.
 func (r *KafkaRecords) Memory() int { return r.memory }
 
+// Append copies batches that come from no stream.
+func (r *KafkaRecords) Append(batches []byte) { r.add(batches, nil) }
+
 // Release frees the batches.
 func (r *KafkaRecords) Release() {
 	for _, s := range r.Spans {

@@ -196,6 +196,7 @@ func (g *consumerGroup) apply(m *consumerMember, next consumerState) {
 	g.outdated = g.outdated || next.ID != m.ID || !next.subscription.equal(&m.subscription)
 	g.account(next.memory() - m.memory())
 	m.consumerState = next
+	g.membersChanged()
 	if m.ID != "" {
 		g.byID[m.ID] = m
 	}

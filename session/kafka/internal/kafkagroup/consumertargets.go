@@ -18,6 +18,9 @@ type topicShape struct {
 
 func (c *Coordinator) shapeOf(topic string) topicShape {
 	t := c.hub.broker.KafkaTopic(c.vhost, topic)
+	if t == nil && topic == OffsetsTopic.Name {
+		return topicShape{OffsetsTopic.ID, 1}
+	}
 	if t == nil {
 		return topicShape{}
 	}

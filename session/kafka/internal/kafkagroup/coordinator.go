@@ -101,6 +101,7 @@ func (h *Hub) sweep() {
 		if current, _ := h.broker.State(c.vhost); current == c.state {
 			c.sweep(h.broker.Now(), time.Now())
 			c.expireTransactionalIDs(h.broker.Now(), time.Now())
+			c.expireLog()
 			continue
 		}
 		c.close()
@@ -133,6 +134,7 @@ type Coordinator struct {
 	closed   bool
 
 	transactions transactions
+	topic        offsetsTopic
 
 	// See sweep.
 	changed    map[*group]struct{}
@@ -175,6 +177,7 @@ func (c *Coordinator) remove(g *group) {
 		records = append(records, o.record)
 	}
 	c.forget(records...)
+	g.logRemoval()
 	g.stopTimer()
 	g.account(-g.memory)
 	delete(c.groups, g.id)

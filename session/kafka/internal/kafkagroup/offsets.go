@@ -22,15 +22,15 @@ type Partition struct {
 // Offset is a committed offset.
 type Offset struct {
 	Partition
-	Stream   *broker.Queue
-	Next     int64 // the offset that the group reads next
+	Stream   *broker.Queue // nil only in OffsetsTopic, which lists of offsets omit
+	Next     int64         // the offset that the group reads next
 	Metadata string
 	Unstable bool // an open transaction may replace it
 }
 
 // offset belongs to one incarnation of a stream. It is void once that is deleted.
 type offset struct {
-	stream   string
+	stream   string // empty in OffsetsTopic
 	streamID uint64
 	next     int64
 	metadata string
@@ -40,12 +40,15 @@ type offset struct {
 }
 
 func newOffset(o *Offset) *offset {
+	if o.Stream == nil {
+		return &offset{next: o.Next, metadata: o.Metadata}
+	}
 	return &offset{stream: o.Stream.Name(), streamID: o.Stream.Stream().ID(), next: o.Next, metadata: o.Metadata, queue: o.Stream}
 }
 
 func (o *offset) memory() int { return objectMemory + len(o.stream) + len(o.metadata) }
 
-func (o *offset) void() bool { return o.queue == nil || o.queue.Stream().Removed() }
+func (o *offset) void() bool { return o.stream != "" && (o.queue == nil || o.queue.Stream().Removed()) }
 
 func (g *group) viewOffset(p Partition) Offset {
 	o := g.offsets[p]
@@ -62,6 +65,7 @@ func (g *group) setOffset(p Partition, o *offset) {
 	}
 	g.offsets[p] = o
 	g.account(o.memory())
+	g.logOffset(p, o, g.lastUsed)
 }
 
 func (g *group) deleteOffset(p Partition) {
@@ -69,6 +73,7 @@ func (g *group) deleteOffset(p Partition) {
 		g.c.forget(o.record)
 		g.account(-o.memory())
 		delete(g.offsets, p)
+		g.logTombstone(p)
 	}
 }
 
@@ -134,6 +139,7 @@ func (c *Coordinator) commit(id string, o *Offset) (code int16) {
 		stored.record, growth = old.record, stored.memory()-old.memory()
 		stored.order = old.order
 		if *stored == *old && g.state != Empty && !c.isUnstable(id, o.Partition) { // idle consumers repeat their commits
+			g.logOffset(o.Partition, old, c.hub.broker.Now()) // monitors take silence for a stopped consumer
 			return 0
 		}
 	}
@@ -187,7 +193,7 @@ func (c *Coordinator) AppendOffsets(list []Offset, id string) []Offset {
 	}
 	list = slices.Grow(list, len(g.offsets))
 	for p, o := range g.offsets {
-		if !o.void() {
+		if o.queue != nil && !o.void() {
 			list = append(list, g.viewOffset(p))
 		}
 	}

@@ -35,6 +35,7 @@ type record struct {
 	UsesConsumerProtocol bool           `json:"consumer_protocol,omitempty"`
 	Consumer             *consumerState `json:"consumer,omitempty"`
 	Settings             *GroupSettings `json:"settings,omitempty"`
+	Log                  *storedLog     `json:"log,omitempty"`
 
 	Topic     string `json:"topic,omitempty"`
 	Partition int32  `json:"partition,omitempty"`
@@ -72,6 +73,7 @@ func (c *Coordinator) forget(ids ...broker.RecordID) { _, _ = c.state.Update(nil
 
 // save stores a group that is stable, empty or just downgraded.
 func (g *group) save() {
+	g.membersChanged()
 	r := record{Kind: kindGroup, Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol}
 	r.UsesConsumerProtocol = g.consumers != nil
 	r.Rebalance = g.state == Preparing
@@ -137,12 +139,17 @@ func (c *Coordinator) load() error {
 			return fmt.Errorf("read consumer group record %d: %w", id, err)
 		}
 		switch {
+		case r.Log != nil:
+			c.restoreLog(*r.Log, id)
 		case r.Settings != nil:
 			c.forget(c.settings[r.Group].record) // if damage has lost its deletion
 			c.settings[r.Group] = storedSettings{*r.Settings, id}
 		case r.Kind == kindGroup, r.Kind == kindOffset, r.Consumer != nil:
 			c.restore(&r, id)
 		}
+	}
+	if c.topic.stored.InUse { // its readers need the deletions that precede their return
+		c.startLog()
 	}
 	for _, g := range c.groups {
 		g.renewSessions() // with the settings, which can be later records
