@@ -3,6 +3,7 @@
 package kafka
 
 import (
+	"maps"
 	"os"
 	"sync"
 	"testing"
@@ -73,7 +74,15 @@ func TestInteropApacheKafka(t *testing.T) {
 		_, err := s.admin.FetchOffsets(s.ctx, s.name)
 		return err
 	})
-	goScenarios.run(t, k.Addr)
+	// Kafka verifies concurrent transactions in one batch, and chooses their error codes for the version
+	// of its first request. The scenarios that expect TRANSACTION_ABORTABLE therefore run apart.
+	apart, others := scenarios{}, maps.Clone(goScenarios)
+	for _, name := range []string{"transactions", "transaction-offsets"} {
+		apart[name] = others[name]
+		delete(others, name)
+	}
+	apart.run(t, k.Addr)
+	others.run(t, k.Addr)
 	interopScenarios.run(t, k.Addr)
 	deploymentScenarios.run(t, k.Addr)
 }
