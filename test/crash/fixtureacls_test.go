@@ -24,9 +24,7 @@ func TestACLFixtureOpensWhole(t *testing.T) {
 	s := openSession(t, fixture(t, "format12-acls"))
 	want := `[{"resource_name":"pay","host":"127.0.0.0/8","operation":"write"},{"resource_name":"billing","host":"*","operation":"read"}]`
 	mentions(t, s.get("/kafka/acls?columns=resource_name,host,operation"), want)
-	if bodies, _ := s.replay("payroll"); bodies[0] != "salary" {
-		t.Errorf("the stream has %v", bodies)
-	}
+	mentions(t, s.get("/queues/%2F/payroll/messages"), "salary")
 	_, err := s.ch.QueueDeclare("relay", true, false, false, false, amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "payroll"})
 	if err == nil || !strings.Contains(err.Error(), "a Kafka ACL denies write") {
 		t.Errorf("a route into the denied topic: %v", err)
