@@ -48,7 +48,7 @@ const (
 type broker struct {
 	name                               string
 	quorum, cluster, unpinned, scraped bool
-	delayed, fsync                     bool
+	delayed, fsync, acls               bool
 
 	dir       string
 	dataDirs  []string // by node; empty if the data is in dir
@@ -80,11 +80,11 @@ func (s *settings) startOn(ctx context.Context, name string, provide func(nodes 
 	parts := strings.Split(name, "-")
 	options := map[string]*bool{
 		"quorum": &b.quorum, "cluster": &b.cluster, "delayed": &b.delayed,
-		"unpinned": &b.unpinned, "scraped": &b.scraped, "fsync": &b.fsync,
+		"unpinned": &b.unpinned, "scraped": &b.scraped, "fsync": &b.fsync, "acls": &b.acls,
 	}
 	for _, suffix := range parts[1:] {
 		if options[suffix] == nil {
-			return nil, fmt.Errorf("unknown suffix %q: use quorum, cluster, delayed, unpinned, scraped or fsync", suffix)
+			return nil, fmt.Errorf("unknown suffix %q: use quorum, cluster, delayed, unpinned, scraped, acls or fsync", suffix)
 		}
 		*options[suffix] = true
 	}
@@ -101,7 +101,7 @@ func (s *settings) startOn(ctx context.Context, name string, provide func(nodes 
 		launch = fireMQ(command)
 	} else if !ok {
 		return nil, fmt.Errorf("unknown broker: add -build %s=BINARY, or set BASE to a commit for base", parts[0])
-	} else if b.scraped || b.quorum && parts[0] != "rabbitmq" {
+	} else if b.scraped || b.acls || b.quorum && parts[0] != "rabbitmq" {
 		return nil, errors.New("this broker does not support the suffix")
 	}
 	var err error
@@ -118,6 +118,9 @@ func (s *settings) startOn(ctx context.Context, name string, provide func(nodes 
 	defer cancel()
 	if err = writeCertificate(b.dir); err == nil {
 		err = launch(ctx, s, b)
+	}
+	if err == nil && b.acls {
+		err = b.createACLs(ctx)
 	}
 	for _, p := range b.processes {
 		pids, _ := bench.Descendants(p.Process.Pid)

@@ -64,6 +64,7 @@ loads are relative to the first broker. A name may have these suffixes:
   -delayed   three nodes with a round trip of 1 ms between them
   -unpinned  the broker and the clients share all cores
   -scraped   metrics and the queue list are read every second
+  -acls      10,000 Kafka ACLs apply to the clients' user
   -fsync     Kafka calls fsync before each acknowledgement
 
 `
