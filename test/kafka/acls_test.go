@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -83,8 +84,8 @@ func TestOperatorManagesUsersWithACLs(t *testing.T) {
 
 	operator := kadm.NewClient(s.client(password("operator", "secret")))
 	for user, want := range map[string]error{"app": nil, "amqp": kerr.ClusterAuthorizationFailed} {
-		altered := must.Get(operator.AlterUserSCRAMs(s.ctx, nil, []kadm.UpsertSCRAM{{User: user, Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "new"}}))(s)
-		s.wantError("credentials of "+user, altered[user].Err, want)
+		altered, err := operator.AlterUserSCRAMs(s.ctx, nil, []kadm.UpsertSCRAM{{User: user, Mechanism: kadm.ScramSha256, Iterations: 4096, Password: "new"}})
+		s.wantError("credentials of "+user, cmp.Or(err, altered[user].Err), want)
 	}
 	s.dial().login("operator").createACLs(topicACL("app", allow, kmsg.ACLOperationAll, s.name))
 	must.Succeed(s, s.roundTrip(kgo.SASL(scram.Auth{User: "app", Pass: "new"}.AsSha256Mechanism())))
@@ -94,7 +95,7 @@ func TestOperatorManagesUsersWithACLs(t *testing.T) {
 	s.wantCtl(n, "delete-kafka-acl app allow all topic orders --prefixed", "no Kafka ACL has exactly")
 	s.wantCtl(n, "delete-kafka-acl app allow all topic orders", "1 Kafka ACL deleted")
 	for _, action := range []string{"create", "delete"} {
-		n.AwaitLog(t, "action=acl."+action+` vhost=/ acl="allow all on literal topic 'orders' for User:app from *"`)
+		n.AwaitLog(t, "action=acl."+action+` vhost=/ acl="allow all on literal topic 'orders' for User:app from \*"`)
 	}
 }
 

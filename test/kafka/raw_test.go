@@ -56,7 +56,9 @@ func (c *rawConn) send(request kmsg.Request) {
 // response reads the response to the oldest outstanding request.
 func response[R kmsg.Response](c *rawConn, request kmsg.Request) R {
 	var header struct{ Size, CorrelationID int32 }
-	must.Succeed(c.s, binary.Read(c, binary.BigEndian, &header))
+	if err := binary.Read(c, binary.BigEndian, &header); err != nil {
+		c.s.Fatalf("no response to %T: %v", request, err)
+	}
 	c.received++
 	c.s.equal("correlation ID", header.CorrelationID, c.received)
 	body := make([]byte, header.Size-4)

@@ -76,3 +76,32 @@ test("a topic's page finds a key in all partitions", async (t) => {
   assert.match(await page.locator(".message pre").textContent(), /^0{8} {2}7b 22 70 .* 7d +\{"price":3\}$/);
   await checkPage(page, "kafka-search");
 });
+
+test("an ACL is created, shown for its user and deleted", async (t) => {
+  await api("PUT", "/users/shop", { password: "secret", tags: "" });
+  const page = await open(t, { hash: "#/admin/acls", expected: [400] });
+  await page.getByText("There are no Kafka ACLs.").waitFor();
+  await button(page, "New ACL").click();
+  const field = (label) => page.getByRole("dialog").getByLabel(label, { exact: true });
+  await field("User").fill("shop");
+  await field("Permission").selectOption("deny");
+  await field("Name").fill("<b>payroll");
+  await field("Host").fill("db.example.com");
+  await button(page, "Create").click();
+  await page.getByText("invalid host").waitFor();
+  await checkPage(page, "kafka-acl-form");
+  await field("Host").fill("10.1.0.0/16");
+  await button(page, "Create").click();
+  const row = page.getByRole("row", { name: /User:shop .*deny read topic <b>payroll literal 10.1.0.0\/16/ });
+  await row.waitFor();
+  await checkPage(page, "kafka-acls");
+
+  await page.getByRole("link", { name: "Users" }).click();
+  await page.getByRole("link", { name: "shop" }).click();
+  await row.waitFor();
+  await checkPage(page, "kafka-acls-of-user");
+  await row.getByRole("button", { name: "Delete" }).click();
+  await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
+  await toast(page, "ACL deleted.");
+  await row.waitFor({ state: "detached" });
+});
