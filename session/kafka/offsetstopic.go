@@ -76,18 +76,23 @@ func (s *Session) allOffsets(group string) []kafkagroup.Offset {
 }
 
 // maySeeRecord admits what OffsetFetch or, for a group's own record, DescribeGroups would show the user.
+// As in Kafka, an Allow on the topic itself is enough, so only a Deny then hides a record.
 func (s *Session) maySeeRecord(r *offsetlog.Record) bool {
+	allowed := s.decide(acl.Topic, offsetsTopic.Name).Allowed.Has(acl.Read)
+	unlessDenied := func(resource acl.Resource, name string) bool {
+		return allowed && !s.decide(resource, name).Denied.Has(acl.Describe)
+	}
 	switch {
-	case !s.admits(s.onID(groupID, r.Group, acl.Describe)):
+	case !unlessDenied(acl.Group, r.Group) && !s.admits(s.onID(groupID, r.Group, acl.Describe)):
 		return false
 	case r.Topic == "":
 		return true
 	}
 	t, index := s.findTopic(r.Topic), int(r.Partition)
 	if t == nil || index >= len(t.Partitions) || t.Partitions[index] == nil {
-		return (r.Value == nil || r.Topic == offsetsTopic.Name) && s.mayUse(r.Topic, acl.Describe)
+		return (r.Value == nil || r.Topic == offsetsTopic.Name) && (unlessDenied(acl.Topic, r.Topic) || s.mayUse(r.Topic, acl.Describe))
 	}
-	return (r.Value == nil || r.Stream == t.Partitions[index].Stream().ID()) && s.maySee(t, index)
+	return (r.Value == nil || r.Stream == t.Partitions[index].Stream().ID()) && (unlessDenied(acl.Topic, t.Name) || s.maySee(t, index))
 }
 
 func (s *Session) offsetsTopicConfigs() (list []config) {

@@ -118,14 +118,21 @@ func TestOffsetsTopicAccess(t *testing.T) {
 	}
 	addUser(t, n, "monitor", patterns("", "", "^(__consumer_offsets|orders|billing)$"))
 	c := s.dial().login("monitor")
-	fetched := c.fetch(fetchRequest(s.name, 0, 0))
-	parsed, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{}, &fetched, kgo.DefaultDecompressor(), nil)
-	var visible []string
-	for _, r := range parsed.Records {
-		visible = append(visible, groupOf(r), s.describeOffsetsRecord(r))
+	visible := func() (records []string) {
+		fetched := c.fetch(fetchRequest(s.name, 0, 0))
+		parsed, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{}, &fetched, kgo.DefaultDecompressor(), nil)
+		for _, r := range parsed.Records {
+			records = append(records, groupOf(r), s.describeOffsetsRecord(r))
+		}
+		s.equal("position after the hidden records", next, fetched.HighWatermark)
+		return records
 	}
-	s.equal("visible records", visible, "[billing orders=1]")
-	s.equal("position after the hidden records", next, fetched.HighWatermark)
+	s.equal("visible with permissions", visible(), "[billing orders=1]")
+	for _, acl := range []string{"allow read topic " + s.name, "deny describe group billing", "deny all topic orders"} {
+		s.wantCtl(n, "add-kafka-acl monitor "+acl, "added")
+	}
+	s.equal("visible with ACLs", visible(), "[payroll salaries=1]")
+	s.dial().deleteACLs()
 	n.API.Call(t, "PUT", "/api/permissions/%2F/monitor", patterns(".*", ".*", "^(orders|billing)$"))
 	s.wantCode("Fetch without the permission", c.fetch(fetchRequest(s.name, 0, 0)).ErrorCode, kerr.TopicAuthorizationFailed)
 
