@@ -74,9 +74,13 @@ func (t *guardedTopology) IsNamed(o guard.Object) bool {
 	return t.v.hidden[holderPrefix+o.Name] != nil // held messages are routed by their exchange's name
 }
 
-func (t *guardedTopology) Routes(o guard.Object) (routes []guard.Route) {
+func (t *guardedTopology) Routes(o guard.Object) []guard.Route {
 	t.b.topo.RLock()
 	defer t.b.topo.RUnlock()
+	return t.routes(o)
+}
+
+func (t *guardedTopology) routes(o guard.Object) (routes []guard.Route) {
 	if q := t.v.queues[o.Name]; q != nil && !o.IsExchange {
 		return deadLetterRoutes(&q.settings.Load().Settings)
 	}
@@ -119,10 +123,32 @@ func alternateRoutes(own string, g Governing) []guard.Route {
 	return []guard.Route{{To: guard.Exchange(alternate), ByName: true}}
 }
 
-func (t *guardedTopology) SuperStreams() []string {
+// CopiedTopics keeps its result for all guards. Otherwise each connection would visit every partition
+// after each declaration of a queue.
+func (t *guardedTopology) CopiedTopics() (names []string) {
 	t.b.topo.RLock()
 	defer t.b.topo.RUnlock()
-	return t.v.topics.SuperStreams()
+	if known := t.copied.Load(); known != nil {
+		return *known
+	}
+	for _, topic := range t.v.topics.SuperStreams() {
+		leaves := func(r guard.Route) bool {
+			return r.To.IsExchange || t.v.stream(r.To.Name) == nil || !slices.Contains(t.v.topics.Owners(r.To.Name), topic)
+		}
+		if slices.ContainsFunc(t.routes(guard.Exchange(topic)), leaves) {
+			names = append(names, topic)
+		}
+	}
+	t.copied.Store(new(names))
+	return names
+}
+
+// exchangeChanged must follow a change that can add to CopiedTopics, or that reuses the name of one. The
+// topology lock is held.
+func (a *ACLs) exchangeChanged(name string) {
+	if known := a.copied.Load(); known != nil && (a.v.topics.List(name) != nil || slices.Contains(*known, name)) {
+		a.copied.Store(nil)
+	}
 }
 
 func (t *guardedTopology) Partitions(topic string) (streams []string) {

@@ -4,6 +4,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/firemq/firemq/broker/internal/access"
 	"github.com/firemq/firemq/broker/internal/catalog"
@@ -36,6 +37,8 @@ type ACLs struct {
 	b     *Broker
 	v     *VHost
 	table acl.Table // changed under the topology lock
+
+	copied atomic.Pointer[[]string] // see guardedTopology.CopiedTopics
 
 	changing sync.Mutex // covers the steps of one change; taken before the topology lock
 }

@@ -7,9 +7,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/acl"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/seeded"
 )
 
@@ -35,7 +37,7 @@ func (d *denyTrial) sometimes(fields ...table.Field) table.Table {
 func (d *denyTrial) note(c *client, e *Error, action ...any) {
 	c.end()
 	if e == nil {
-		d.log = append(d.log, fmt.Sprintln(c.User(), action))
+		d.log = append(d.log, fmt.Sprintln(action...))
 	}
 }
 
@@ -126,9 +128,14 @@ func findsBody(c *client, body string, queues []*Queue) (found bool) {
 }
 
 // tryAround reports whether the user has managed to perform op on the topic.
-func tryAround(t *testing.T, seed uint64, op acl.Operation, permission acl.Permission) (succeeded bool, log string) {
-	b := memoryBroker(t, Options{})
+func tryAround(t *testing.T, b *Broker, seed uint64, op acl.Operation, permission acl.Permission) (succeeded bool, log string) {
+	b.DeleteVHost("/")
+	<-b.Settled()
+	b.AddVHost("/")
+	must.Get(b.Users().SetPermissions(auth.Permission{User: "guest", VHost: "/", Configure: ".*", Write: ".*", Read: ".*"}))(t)
 	d := &denyTrial{random: rand.New(rand.NewPCG(seed, 0)), user: connect(t, b), admin: connect(t, b)}
+	defer d.user.Close()
+	defer d.admin.Close()
 	d.admin.rights.UseACLs(new(acl.Table), nil)
 	d.admin.ok(d.admin.PlanCreateKafkaTopic("pay", 2, nil).Run())
 	for range d.random.IntN(40) {
@@ -161,18 +168,17 @@ func tryAround(t *testing.T, seed uint64, op acl.Operation, permission acl.Permi
 }
 
 func TestNoWayAroundADeny(t *testing.T) {
+	b := memoryBroker(t, Options{})
 	for _, op := range []acl.Operation{acl.Read, acl.Write, acl.Delete} {
 		t.Run(op.String(), func(t *testing.T) {
 			controls := uint64(0)
-			trials := seeded.Each(t, 10, 100, func(t *testing.T, seed uint64) {
-				if succeeded, log := tryAround(t, seed, op, acl.Deny); succeeded {
+			trials := seeded.Each(t, 40, 1000, func(t *testing.T, seed uint64) {
+				if succeeded, log := tryAround(t, b, seed, op, acl.Deny); succeeded {
 					t.Errorf("the user got around the Deny:\n%s", log)
 				}
-				t.Run("without the Deny", func(t *testing.T) {
-					if succeeded, _ := tryAround(t, seed, op, acl.Allow); succeeded {
-						controls++
-					}
-				})
+				if succeeded, _ := tryAround(t, b, seed, op, acl.Allow); succeeded {
+					controls++
+				}
 			})
 			if controls < trials/2 {
 				t.Errorf("only %d of %d trials reach the topic without the Deny", controls, trials)

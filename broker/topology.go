@@ -241,6 +241,7 @@ func (t *topology) apply(c *change) (err error) {
 		c.Local.changed, err = t.alterStream(v, c.Queue)
 	case catalog.OpExtendTopic:
 		c.Local.changed = v.topics.Extend(topics.Addition{Def: c.Topic, Index: c.Index})
+		v.acls.exchangeChanged(c.Topic.Name)
 	case catalog.OpDeleteTopic:
 		c.Local.changed = v.topics.Remove(c.Name)
 		if c.Local.changed {
@@ -252,6 +253,7 @@ func (t *topology) apply(c *change) (err error) {
 			return errDanglingBinding
 		}
 		c.Local.changed, err = t.b.routes.Bind(*c.Binding)
+		v.acls.exchangeChanged(c.Binding.Source)
 	case catalog.OpUnbind:
 		if c.Local.changed = t.b.routes.Unbind(*c.Binding); c.Local.changed {
 			_, durable := v.endsOf(c.Binding)
@@ -328,6 +330,7 @@ func (t *topology) governExchange(v *VHost, x *liveExchange) {
 	x.governing = v.governing(t.b, policy.Exchanges, x.Name)
 	x.holds = x.Type == typeDelayed && t.b.compatibility().RoutesWhenDue(x.Args, x.governing.Definition)
 	t.b.routes.SetAlternate(v.name, x.Name, policy.Alternate(x.alternate, x.governing.Definition))
+	v.acls.exchangeChanged(x.Name)
 }
 
 func (t *topology) removeExchange(v *VHost, x *liveExchange) route.Remains[*Queue] {

@@ -47,14 +47,14 @@ type Topology interface {
 	IsNamed(Object) bool
 	// Routes returns the ways in which messages can leave an object without a client.
 	Routes(Object) []Route
-	// SuperStreams lists the topics that have an exchange.
-	SuperStreams() []string
-	// Partitions lists the streams of such a topic.
+	// CopiedTopics lists the topics whose exchange has routes to other objects than their partitions.
+	CopiedTopics() []string
+	// Partitions lists the streams of a topic that has an exchange.
 	Partitions(topic string) []string
 }
 
 // maxCached bounds each cache of a guard. A full one is emptied.
-const maxCached = 1 << 16
+const maxCached = 1 << 14
 
 // Guard decides the requests of one client, and belongs to one goroutine. It must be replaced when
 // the table's version changes. A nil Guard has no ACLs.
@@ -66,9 +66,16 @@ type Guard struct {
 	summary  acl.Summary
 	kafka    bool
 
-	denied   map[Object]acl.Operations // of objects that exist
-	harmless map[Object]bool           // no route leads from these to a topic that denies Write
-	copies   map[Object]string         // the topic whose messages an object receives; nil until needed
+	last     [acl.User + 1]lastDecision // by resource
+	denied   map[Object]acl.Operations  // of objects that exist
+	harmless map[Object]bool            // no route leads from these to a topic that denies Write
+	copies   map[Object]string          // the topic whose messages an object receives; nil until needed
+}
+
+// lastDecision serves a request that names the same topic for each of its partitions.
+type lastDecision struct {
+	name []byte // empty if there is none
+	acl.Decision
 }
 
 // New returns nil if no ACL applies to the user.
@@ -91,9 +98,16 @@ func (g *Guard) Decide(r acl.Resource, name string) acl.Decision {
 	if g == nil {
 		return acl.Decision{}
 	}
+	last := &g.last[r]
+	if name != "" && name == string(last.name) {
+		return last.Decision
+	}
 	d := g.table.Decide(g.subject, r, name)
 	if !g.kafka {
 		d.Allowed = 0
+	}
+	if len(name) <= acl.MaxText {
+		*last = lastDecision{append(last.name[:0], name...), d}
 	}
 	return d
 }

@@ -12,7 +12,7 @@ import (
 type routeMap map[Object][]Route
 
 func (m routeMap) Routes(o Object) []Route { return m[o] }
-func (routeMap) SuperStreams() []string    { return []string{"payroll"} }
+func (routeMap) CopiedTopics() []string    { return []string{"payroll"} }
 
 func (routeMap) Topics(o Object) ([]string, bool) {
 	if strings.HasPrefix(o.Name, "payroll") {

@@ -138,7 +138,7 @@ func (g *Guard) CheckRoutes(from Object, routes ...Route) (e *base.Error) {
 func (g *Guard) checkCopies(o Object) *base.Error {
 	if g.copies == nil {
 		g.copies = map[Object]string{}
-		for _, topic := range g.topology.SuperStreams() {
+		for _, topic := range g.topology.CopiedTopics() {
 			if g.denialOf(acl.Read, topic).applies() {
 				g.markCopies(topic, topic)
 			}
