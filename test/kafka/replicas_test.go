@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/IBM/sarama"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -103,8 +104,9 @@ func TestToolsManageTheReplicationFactor(t *testing.T) {
 
 	must.Succeed(t, admin.AlterPartitionReassignments(s.name, [][]int32{ids[:1], ids}))
 	s.awaitReplicas("[[1 1] [3 3] [2 2]]")
-	minimum := sarama.ConfigResource{Type: sarama.TopicResource, Name: s.name, ConfigNames: []string{"min.insync.replicas"}}
-	s.equal("min.insync.replicas", must.Get(admin.DescribeConfig(minimum))(t)[0].Value, 1)
+	configs := must.Get(s.admin.DescribeTopicConfigs(s.ctx, s.name))(t)[0].Configs
+	minimum := slices.IndexFunc(configs, func(c kadm.Config) bool { return c.Key == "min.insync.replicas" })
+	s.equal("min.insync.replicas", configs[minimum].MaybeValue(), 1)
 	s.equal("exported factors", strings.Count(leader.API.Call(t, "GET", "/api/definitions", nil), "replication.factor"), 3)
 	s.produce(0, "kept")
 
