@@ -90,10 +90,10 @@ func offsetsTopicAdmin(s *scene) {
 	s.name = consumerOffsets
 	must.Succeed(s, s.admin.CommitAllOffsets(s.ctx, group, offsetOf(s.name, 0, 7)))
 	s.equal("offsets in the topic", s.committed(group), "map[0:7]")
-	listed := must.Get(s.admin.ListTopicsWithInternal(s.ctx))(s)[s.name]
+	must.Succeed(s, must.Get(s.admin.ListEndOffsets(s.ctx, s.name))(s).Error())
+	listed := must.Get(kadm.NewClient(s.client()).ListTopicsWithInternal(s.ctx))(s)[s.name]
 	s.equal("internal", listed.IsInternal, true)
 	m.awaitPartitions(len(listed.Partitions))
-	must.Succeed(s, must.Get(s.admin.ListEndOffsets(s.ctx, s.name))(s).Error())
 	configs := must.Get(s.admin.DescribeTopicConfigs(s.ctx, s.name))(s)[0].Configs
 	s.equal("compacted", slices.ContainsFunc(configs, func(c kadm.Config) bool { return c.MaybeValue() == "compact" }), true)
 
@@ -109,13 +109,13 @@ func TestOffsetsTopicAccess(t *testing.T) {
 	t.Parallel()
 	n := startFireMQ(t)
 	s := newScene(t, n.Addr("kafka"), consumerOffsets)
-	s.equal("topics without groups", len(call[*kmsg.MetadataResponse](s.dial(), &kmsg.MetadataRequest{}).Topics), 0)
 	for _, topic := range []string{"orders", "salaries"} {
 		newScene(t, s.addr, topic).create(1)
 		for _, group := range []string{"billing", "payroll"} {
 			must.Succeed(s, s.admin.CommitAllOffsets(s.ctx, group, offsetOf(topic, 0, 1)))
 		}
 	}
+	s.equal("topics before the first read", len(call[*kmsg.MetadataResponse](s.dial(), &kmsg.MetadataRequest{}).Topics), 2)
 	addUser(t, n, "monitor", patterns("", "", "^(__consumer_offsets|orders|billing)$"))
 	c := s.dial().login("monitor")
 	visible := func() (records []string) {

@@ -52,11 +52,12 @@ type offsetsTopic struct {
 	regrouped map[*group]struct{}
 }
 
-// ListsOffsetsTopic reports whether the vhost has groups, or the topic has readers.
+// ListsOffsetsTopic reports whether the topic has readers. Without them, it stays out of the list of all
+// topics, so that no exporter or subscription by pattern starts to read it.
 func (c *Coordinator) ListsOffsetsTopic() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return len(c.groups) > 0 || c.topic.log != nil
+	return c.topic.log != nil
 }
 
 // ReadLog brings the log up to date and passes it to read, which must not keep it. It must not run on
