@@ -90,12 +90,13 @@ func (q *Request) patternName() string {
 // Admits refuses a request that has a Deny. Otherwise an Allow or a pattern must match. It does not
 // keep the strings of q.
 func (r *Rights) Admits(q Request) bool {
-	d := r.Guard().Decide(q.Resource, q.Name)
-	switch {
-	case d.Denied.Has(q.Operation):
-		return false
-	case d.Allowed.Has(q.Operation):
-		return true
+	if g := r.Guard(); g != nil {
+		switch d := g.Decide(q.Resource, q.Name); {
+		case d.Denied.Has(q.Operation):
+			return false
+		case d.Allowed.Has(q.Operation):
+			return true
+		}
 	}
 	for _, right := range q.rights() {
 		if r.Grants(OnQueue(right, q.patternName())) {
@@ -135,7 +136,11 @@ func (r *Rights) refuseRequest(q Request, noun string) *base.Error {
 // AdmitPartition checks a stream after its topic has been admitted. The stream can also belong to
 // other topics, and a foreign one needs a grant of its own. Error: AccessRefused.
 func (r *Rights) AdmitPartition(op acl.Operation, stream string, foreign bool) *base.Error {
-	if e := r.Guard().Check(op, guard.Queue(stream)); e != nil || !foreign {
+	g := r.Guard()
+	if g == nil && !foreign {
+		return nil
+	}
+	if e := g.Check(op, guard.Queue(stream)); e != nil || !foreign {
 		return e
 	}
 	q := OnKafkaTopic(op, stream)
