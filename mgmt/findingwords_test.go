@@ -212,6 +212,8 @@ var findings = map[string]words{
 		"Correct the patterns, or set the same permissions again to confirm them."},
 	"kafka-group-prefix-missing": {api.Note, "user", `The user cannot join Kafka groups that the read pattern names\.`, `.+ without the prefix: 'audit'\.`,
 		"If the user needs such a group, write it as @group:NAME in the pattern."},
+	"kafka-deny-unused": {api.Note, "vhost", `A Kafka Deny ACL may protect nothing\.`, `The broker found that .+`,
+		"Check the output of firemq ctl list kafka-acls, and replace the ACLs that have a mistake."},
 	"kafka-topic-exposed": {api.Warning, "user", `Other protocols give the user access to Kafka topics .+`,
 		`.+ has read on 'orders' through 'orders-0', write on 'orders' through 'amq.default'\.`,
 		"Give the user the tag kafka-only, or correct the patterns. If the access is intended, also allow the topic's name."},

@@ -2,6 +2,7 @@ package mgmt
 
 import (
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/acl"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -26,8 +27,9 @@ func getVHostInventory(r *request) error {
 	name := r.vars["vhost"]
 	vhost := api.Contents{Object: api.Object{Type: "vhost", VHost: name, Name: name}}
 	var all broker.Inventory
+	guard := r.guard(name)
 	for c := range broker.VHostContents(r.s.opt.Broker, name) {
-		if c.Messages.Total() > 0 {
+		if c.Messages.Total() > 0 && guard.Check(acl.Describe, broker.ACLObject{Name: c.Name}) == nil {
 			all.Add(c.Messages)
 			vhost.Objects = append(vhost.Objects, contentsOf(c))
 		}

@@ -42,7 +42,8 @@ func (r *request) kafkaACLs(vhost string, op acl.Operation) (*broker.ACLs, error
 		return nil, errVHostMissing
 	}
 	if r.guard(vhost).Decide(acl.Cluster, acl.ClusterName).Denied.Has(op) {
-		return nil, notAuthorised(fmt.Sprintf("A Kafka ACL denies %s on the cluster; use another administrator, or firemq ctl on the broker's host", op))
+		return nil, notAuthorised(fmt.Sprintf("A Kafka ACL denies %s on the cluster; "+
+			"remove it with firemq ctl on the broker's host, without a URL or a user", op))
 	}
 	return acls, nil
 }
@@ -66,6 +67,9 @@ func (r *request) changeKafkaACLs(action string, change func(*broker.ACLs, []*ac
 		return refusal(e)
 	}
 	result := api.KafkaACLs{ACLs: []api.KafkaACL{}}
+	if action == "acl.create" {
+		result.Warnings = r.s.aclWarnings(vhost, requested)
+	}
 	for _, a := range changed {
 		r.s.opt.Broker.Audit(r.user.Name, r.RemoteAddr(), action, "vhost", vhost, "acl", a.String())
 		result.ACLs = append(result.ACLs, definitions.ACLOf(vhost, a))

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/server"
 )
@@ -17,7 +18,7 @@ func TestKafkaACLsAreManagedAndExported(t *testing.T) {
 	c, target := start(t), start(t)
 	deny := denial("app", "READ", "topic", "orders")
 	c.responds("POST /kafka/acls/%2F", deny, 200, `"operation":"read"`, `"host":"*"`, `"pattern_type":"literal"`)
-	c.responds("POST /kafka/acls/%2F", deny, 200, `{"acls":[]}`)
+	c.responds("POST /kafka/acls/%2F", deny, 200, `"acls":[]`)
 	c.responds("POST /kafka/acls/absent", deny, 404)
 	c.responds("POST /kafka/acls/%2F", denial("app", "consume", "topic", "orders"), 400, "ACL 1 of 1: invalid operation")
 	c.responds("POST /kafka/acls/%2F", object{"acls": []object{{"pattern": "prefixed"}}}, 400, "unknown field")
@@ -79,6 +80,7 @@ func TestDenyHoldsInTheAPI(t *testing.T) {
 func TestDenyHidesStreamsAndHonoursTheHost(t *testing.T) {
 	c := start(t)
 	c.want(204, "PUT", "/stream/super-streams/%2F/orders", object{"partitions": 2})
+	c.publishWith("orders", "0", object{})
 	deny := denial("*", "all", "topic", "orders")
 	for _, step := range []struct {
 		host            string
@@ -91,5 +93,24 @@ func TestDenyHidesStreamsAndHonoursTheHost(t *testing.T) {
 			t.Errorf("with a Deny for %s: %v", step.host, listed)
 		}
 	}
+	c.responds("GET /queues/%2F/orders-0", nil, 401, "a Kafka ACL denies describe on topic")
+	c.responds("GET /inventory/%2F", nil, 200, `"total":0`)
 	c.want(201, "PUT", "/policies/%2F/p", object{"pattern": "^work", "definition": object{"max-length": 1}})
+}
+
+func TestLikelyMistakesInACLsAreReported(t *testing.T) {
+	c := startKafkaGroups(t, server.Options{})
+	c.want(201, "PUT", "/vhosts/other", nil)
+	correct := denial("*", "write", "topic", "orders")
+	c.responds("POST /kafka/acls/%2F", correct, 200, `"deny"}]}`)
+	c.responds("POST /kafka/acls/other", correct, 200, "Kafka clients use the vhost")
+	for want, request := range map[string]object{
+		"neither a pattern": denial("*", "read", "topic", "orders*"),
+		"not a stored user": denial("ANONYMOUS", "read", "topic", "orders"),
+		"no request needs":  denial("*", "write", "group", "billing"),
+		"and not a topic":   denial("*", "read", "topic", "orders-1"),
+	} {
+		c.responds("POST /kafka/acls/%2F", request, 200, want)
+	}
+	mgmt.CheckFinding(t, get[api.Report](c, "/health/report"), "kafka-deny-unused", "/")
 }

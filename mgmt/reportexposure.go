@@ -3,11 +3,13 @@ package mgmt
 import (
 	"cmp"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/acl"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -42,8 +44,16 @@ func streamStep(t *broker.KafkaTopic, thorough bool) int {
 	return max(len(t.Streams)-1, 1)
 }
 
+// deniedBy has the operation whose Deny takes a right on a stream away.
+var deniedBy = [...]acl.Operation{auth.Read: acl.Read, auth.Write: acl.Write, auth.Configure: acl.Delete}
+
 func (d *doctor) exposure(p *auth.Permission, access *auth.Access, topics []*broker.KafkaTopic, thorough bool) {
 	const defaultExchange = "amq.default"
+	acls := broker.ACLsOf(d.s.opt.Broker, p.VHost)
+	if acls == nil {
+		return
+	}
+	guard := acls.Guard(p.User, &net.TCPAddr{IP: net.IPv4zero}) // only a Deny for all hosts closes the gap
 	var exposed []string
 	severity, code := api.Note, "kafka-partition-granted" // a grant on streams can be deliberate
 	patterns := map[auth.Right]string{auth.Read: p.Read, auth.Write: p.Write, auth.Configure: p.Configure}
@@ -55,7 +65,7 @@ func (d *doctor) exposure(p *auth.Permission, access *auth.Access, topics []*bro
 			if everywhere {
 				through = cmp.Or(through, defaultExchange)
 			}
-			if through == "" || access.Allowed(right, t.Name) {
+			if through == "" || access.Allowed(right, t.Name) || guard.Decide(acl.Topic, t.Name).Denied.Has(deniedBy[right]) {
 				continue
 			}
 			exposed = append(exposed, fmt.Sprintf("%s on '%s' through '%s'", right, t.Name, through))

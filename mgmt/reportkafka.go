@@ -13,14 +13,14 @@ import (
 // maxNames keeps a finding short for many partitions, topics or groups.
 const maxNames = 5
 
-func (d *doctor) servesKafka() bool {
-	return slices.ContainsFunc(d.s.listeners(), func(l api.Listener) bool { return strings.HasPrefix(l.Protocol, "kafka") })
+func (s *Server) servesKafka() bool {
+	return slices.ContainsFunc(s.listeners(), func(l api.Listener) bool { return strings.HasPrefix(l.Protocol, "kafka") })
 }
 
 // kafkaTopics reports the topics whose streams or bindings were deleted through another protocol.
 // Without a Kafka listener, a super stream is only its bindings, and neither change is a fault.
 func (d *doctor) kafkaTopics(vhosts []string) {
-	if !d.servesKafka() {
+	if !d.s.servesKafka() {
 		return
 	}
 	for _, vhost := range vhosts {

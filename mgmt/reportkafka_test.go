@@ -16,6 +16,8 @@ func TestReportNamesExposedTopics(t *testing.T) {
 	c := startKafkaGroups(t, server.Options{})
 	c.addUser("denied", "").grant("/", "^$", "^(?!orders)", "^(?!orders$)")
 	c.addUser("prefix", "").grant("/", "^$", "^$", "^orders-")
+	c.addUser("guarded", "").grant("/", "^$", "^$", "^(?!orders$)")
+	c.want(200, "POST", "/kafka/acls/%2F", denial("guarded", "read", "topic", "orders"))
 	c.addUser("tagged", "kafka-only").grant("/", "^$", "^$", "^(?!orders$)")
 	c.addUser("deliberate", "").grant("/", "^$", `^amq\.default$`, "^orders([-~][0-9]+)?$")
 	report := get[api.Report](c, "/health/report")

@@ -37,7 +37,7 @@ func (d *doctor) streamLimits(stream *broker.Queue, v *broker.QueueView, found f
 			fmt.Sprintf("The stream is compacted, so it is exempt from max-length-bytes of the operator policy '%s'.", settings.Operator.Name),
 			"Exclude the stream from the policy and monitor its size. If it may lose its oldest keys, set its cleanup policy to compact,delete.")
 	}
-	if capped := settings.Capped(); len(capped) > 0 && v.VHost == d.s.opt.KafkaVHost && d.servesKafka() {
+	if capped := settings.Capped(); len(capped) > 0 && v.VHost == d.s.opt.KafkaVHost && d.s.servesKafka() {
 		found(api.Note, "kafka-retention-capped", "A policy removes records that the topic's settings would keep.",
 			fmt.Sprintf("The %s has a lower limit than %s", namePolicies(&v.Governing), listNames(capped)),
 			"Raise that limit. Unless it is an operator policy's, you can instead set the topic's value again with a Kafka client.")

@@ -87,6 +87,9 @@ func refusal(e *broker.Error) *failure {
 	case broker.NotFound:
 		return failed(404, "not_found", e.Text).because(e.Text)
 	case broker.AccessRefused, broker.NotAllowed:
+		if e.IsACL() { // the permissions would not explain it
+			return notAuthorised(e.Text)
+		}
 		return notAuthorised("Access refused.").because(e.Text)
 	case broker.ConnectionForced:
 		return errStopping

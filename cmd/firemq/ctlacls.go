@@ -144,6 +144,9 @@ func (x *ctl) sendACLs(path string, list []*acl.ACL) (changed int, _ error) {
 		if err := decodeResponse(response, &result); err != nil {
 			return changed, err
 		}
+		for _, warning := range result.Warnings {
+			fmt.Fprintln(x.t.err, "warning:", printable(warning))
+		}
 		changed += len(result.ACLs)
 	}
 	return changed, nil

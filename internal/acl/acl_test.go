@@ -100,6 +100,8 @@ func TestParseListing(t *testing.T) {
 	for _, c := range []struct{ old, new, want string }{
 		{"DENY)", "DEN", `line 2: "(principal=`},
 		{"Current", "# Current", "line 2: the ACL has no resource"},
+		{"(principal", "# (principal", "the text is cut off"},
+		{"Current", "\xff\xfeC\x00", "UTF-16"},
 		{"User:", "Group:", "line 2: invalid principal"},
 		{"host=*", "host=db.example.com", "line 2: invalid host"},
 		{"DESCRIBE_CONFIGS", "ANY", "line 2: invalid operation"},

@@ -163,7 +163,7 @@ func (o Operation) implied() Operations {
 // Has reports whether the set has o. For All, any operation suffices.
 func (s Operations) Has(o Operation) bool { return s&o.Set() != 0 }
 
-// Operations returns those that a response can list as authorized.
+// Operations returns those that requests can need on a type of resource.
 func (r Resource) Operations() Operations {
 	const configs = 1<<DescribeConfigs | 1<<AlterConfigs
 	switch r {
@@ -173,6 +173,8 @@ func (r Resource) Operations() Operations {
 		return 1<<Read | 1<<Delete | 1<<Describe | configs
 	case Cluster:
 		return 1<<Create | 1<<Alter | 1<<Describe | 1<<ClusterAction | 1<<IdempotentWrite | configs
+	case TransactionalID:
+		return 1<<Write | 1<<Describe
 	}
 	return 0
 }

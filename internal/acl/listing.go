@@ -9,22 +9,28 @@ import (
 
 // ParseListing reads the output of "kafka-acls.sh --list". It refuses any line that it does not know,
 // because that could be a Deny. Lines that start with # are comments.
-func ParseListing(text string) (list []*ACL, _ error) {
+func ParseListing(text string) (list []*ACL, err error) {
+	if strings.HasPrefix(text, "\xff\xfe") || strings.HasPrefix(text, "\xfe\xff") {
+		return nil, errors.New("it is encoded in UTF-16; save it as UTF-8")
+	}
 	var current ACL
-	number := 0
+	number, complete := 0, true
 	for line := range strings.Lines(strings.TrimPrefix(text, "\ufeff")) {
 		number++
 		line = strings.TrimSpace(line)
 		if line == "" || strings.HasPrefix(line, "#") || strings.HasPrefix(line, "ACLs for principal `") {
 			continue
 		}
-		complete, err := current.parseLine(line)
+		complete, err = current.parseLine(line)
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", number, err)
 		}
 		if complete {
 			list = append(list, new(current))
 		}
+	}
+	if !complete {
+		return nil, fmt.Errorf("line %d: the last resource has no ACL, so the text is cut off; list the ACLs again", number)
 	}
 	return list, nil
 }
@@ -37,7 +43,7 @@ func (a *ACL) parseLine(line string) (complete bool, _ error) {
 	}
 	f := fields(line, "(principal=", ", host=", ", operation=", ", permissionType=", ")")
 	if f == nil {
-		return false, fmt.Errorf("%.60q is not output of kafka-acls.sh --list in UTF-8; correct or remove the line", line)
+		return false, fmt.Errorf("%.60q is not a complete line of kafka-acls.sh --list; list the ACLs again, and remove only log messages", line)
 	}
 	if a.Resource == 0 {
 		return false, errors.New(`the ACL has no resource; restore the line "Current ACLs for resource" before it`)

@@ -202,7 +202,7 @@ var arrows = map[string][]string{
 	"sdk/go":        {"frames/fmq1", "frames/table", "internal/transport"},
 	"bench":         {"frames/amqp", "frames/fmq1", "frames/table", "internal/transport", "server"},
 	"bench/plot":    {},
-	"bench/paired":  {"frames/table", "internal/testca", "bench", "bench/plot", "internal/ports", "internal/procgroup", "frames/amqp", "internal/frames/mqtt"},
+	"bench/paired":  {"frames/table", "mgmt/api", "internal/testca", "bench", "bench/plot", "internal/ports", "internal/procgroup", "frames/amqp", "internal/frames/mqtt"},
 	"bench/profile": {"bench", "server"},
 	"cmd/firemq":    {"internal/acl", "internal/offload", "broker/policy", "internal/apiclient", "internal/listeners", "cmd/firemq/internal/console", "cmd/firemq/internal/migrate", "internal/linkdef", "internal/backup", "internal/bucket", "internal/points", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/nodefiles", "cmd/firemq/internal/rabbitmqadmin", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
 

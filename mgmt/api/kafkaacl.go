@@ -15,4 +15,6 @@ type KafkaACL struct {
 // KafkaACLs is a request to create or delete ACLs. The response has those that it has changed.
 type KafkaACLs struct {
 	ACLs []KafkaACL `json:"acls"`
+	// Warnings describe likely mistakes in new ACLs.
+	Warnings []string `json:"warnings,omitempty"`
 }

@@ -22,6 +22,7 @@ function addDialog(ctx) {
   ], "Create", async ({ vhost, user, ...acl }) => {
     const created = await post(ACLS + path(vhost), { acls: [{ ...acl, principal: `User:${user.replace(/^User:/, "")}` }] });
     ctx.refresh();
+    if (created.warnings) return `ACL saved, but ${created.warnings.join(", and ")}.`;
     return created.acls.length > 0 ? "ACL created." : "The ACL already exists.";
   });
 }

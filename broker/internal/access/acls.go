@@ -126,7 +126,7 @@ func (r *Rights) refuseRequest(q Request, noun string) *base.Error {
 	text := fmt.Sprintf("%s access to %s '%.300s' in vhost '%s' refused for user '%s'", rights, noun, q.patternName(), r.info.VHost, r.user.Name())
 	switch g := r.Guard(); {
 	case g.Decide(q.Resource, q.Name).Denied.Has(q.Operation):
-		return base.MissingPermission(fmt.Sprintf("%s: a Kafka ACL denies %s", text, q.Operation), false)
+		return base.DeniedByACL("%s: a Kafka ACL denies %s", text, q.Operation)
 	case g.OpensVHost():
 		text = fmt.Sprintf("%s: no Kafka ACL allows %s", text, q.Operation)
 	}

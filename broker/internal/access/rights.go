@@ -145,6 +145,9 @@ func (r *Rights) refusal(op auth.Operation, undecided bool) *base.Error {
 	resource := base.ExchangeName(op.Name, vhost)
 	switch op.Resource {
 	case auth.VHost:
+		if r.info.Protocol == base.ProtocolKafka {
+			return base.Errorf(base.NotAllowed, "access to vhost '%s' refused for user '%s': give it an Allow ACL or permissions there", vhost, user)
+		}
 		return base.Errorf(base.NotAllowed, "access to vhost '%s' refused for user '%s'", vhost, user)
 	case auth.Queue:
 		resource = base.QueueName(op.Name, vhost)

@@ -35,6 +35,7 @@ type Error struct {
 
 	permission bool
 	undecided  bool // the backend that decides the permission has failed
+	acl        bool
 }
 
 // IsPermission reports whether the user lacks a permission, as opposed to using a reserved name.
@@ -42,6 +43,9 @@ func (e *Error) IsPermission() bool { return e.permission }
 
 // IsDenial is IsPermission, except that the failure of a backend does not count.
 func (e *Error) IsDenial() bool { return e.permission && !e.undecided }
+
+// IsACL reports whether a Kafka ACL denies the operation.
+func (e *Error) IsACL() bool { return e.acl }
 
 func (e *Error) Error() string { return e.Text }
 
@@ -54,6 +58,11 @@ func Errorf(k Kind, format string, args ...any) *Error {
 // failed.
 func MissingPermission(text string, undecided bool) *Error {
 	return &Error{Kind: AccessRefused, Text: text, permission: true, undecided: undecided}
+}
+
+// DeniedByACL is MissingPermission for a Deny.
+func DeniedByACL(format string, args ...any) *Error {
+	return &Error{Kind: AccessRefused, Text: fmt.Sprintf(format, args...), permission: true, acl: true}
 }
 
 // DefaultExchange is the name of the exchange "" in permissions and error texts.

@@ -14,7 +14,6 @@
 package guard
 
 import (
-	"fmt"
 	"math/bits"
 	"strings"
 
@@ -135,6 +134,7 @@ func (g *Guard) needs(op acl.Operation) acl.Operations {
 type denial struct {
 	operation acl.Operation
 	topic     string // acl.Wildcard if it can be any of the user's denied topics
+	advice    string
 }
 
 func (d denial) applies() bool { return d.operation != 0 }
@@ -143,7 +143,7 @@ func (g *Guard) denialOf(op acl.Operation, topics ...string) denial {
 	for _, topic := range topics {
 		denied := g.Decide(acl.Topic, topic).Denied & g.needs(op)
 		if denied != 0 {
-			return denial{acl.Operation(bits.TrailingZeros16(uint16(denied))), topic}
+			return denial{operation: acl.Operation(bits.TrailingZeros16(uint16(denied))), topic: topic}
 		}
 	}
 	return denial{}
@@ -162,8 +162,8 @@ func (g *Guard) refusal(o Object, d denial, relation string) *base.Error {
 	if d.topic == acl.Wildcard {
 		topic = "a topic"
 	}
-	return base.MissingPermission(fmt.Sprintf("access to %s refused for user '%s': a Kafka ACL denies %s on %s%s",
-		name, g.subject.User, d.operation, topic, relation), false)
+	return base.DeniedByACL("access to %s refused for user '%s': a Kafka ACL denies %s on %s%s%s",
+		name, g.subject.User, d.operation, topic, relation, d.advice)
 }
 
 // Check refuses an operation on an existing part of a denied topic, and the reading of its copies. It

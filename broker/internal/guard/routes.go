@@ -89,12 +89,14 @@ func (g *Guard) reach(start position) (found denial) {
 // denialAt includes later topics and partitions, because the message can wait until they are created.
 func (g *Guard) denialAt(p position) denial {
 	if p.Object == everyQueue {
-		return denial{acl.Write, acl.Wildcard}
+		return denial{acl.Write, acl.Wildcard, " through the default exchange; set a dead-letter routing key"}
+	}
+	if later, lasting := g.topology.Successors(p.Object); p.byName && !lasting {
+		d := g.denialOf(acl.Write, later...)
+		d.advice = " when it takes the name of a missing or temporary target; declare the target as durable first"
+		return d
 	}
 	topics, _ := g.topology.Topics(p.Object)
-	if later, lasting := g.topology.Successors(p.Object); p.byName && !lasting {
-		topics = later
-	}
 	return g.denialOf(acl.Write, topics...)
 }
 
@@ -152,7 +154,7 @@ func (g *Guard) checkCopies(o Object) *base.Error {
 	if !receives {
 		return nil
 	}
-	return g.refusal(o, denial{acl.Read, topic}, ", whose messages it can receive")
+	return g.refusal(o, denial{operation: acl.Read, topic: topic}, ", whose messages it can receive")
 }
 
 func (g *Guard) markCopies(exchange, topic string) {

@@ -1,0 +1,64 @@
+package mgmt
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/acl"
+	"github.com/firemq/firemq/mgmt/api"
+)
+
+// aclWarnings describes the likely mistakes in valid ACLs. They are not errors, because Kafka accepts
+// them, and because a user can be created later or come from another backend.
+func (s *Server) aclWarnings(vhost string, list []*acl.ACL) (warnings []string) {
+	if len(list) > 0 && vhost != s.opt.KafkaVHost && s.servesKafka() {
+		warnings = append(warnings, fmt.Sprintf("Kafka clients use the vhost '%s', not '%s'", s.opt.KafkaVHost, vhost))
+	}
+	for i := 0; i < len(list) && len(warnings) < maxWarnings; i++ {
+		if w := s.aclWarning(vhost, list[i]); w != "" && !slices.Contains(warnings, w) {
+			warnings = append(warnings, w)
+		}
+	}
+	return warnings
+}
+
+func (s *Server) aclWarning(vhost string, a *acl.ACL) string {
+	b, user := s.opt.Broker, strings.TrimPrefix(a.Principal, acl.UserPrefix)
+	_, stored := b.Users().User(user)
+	_, exists := b.Queue(vhost, a.Name)
+	literal := a.Pattern == acl.Literal
+	switch {
+	case strings.ContainsAny(a.Name, "*,") && !(literal && a.Name == acl.Wildcard):
+		return fmt.Sprintf("the %s name '%s' is neither a pattern nor a list; use a prefixed ACL without *, or one ACL for each name", a.Pattern, a.Name)
+	case a.Permission == acl.Allow: // its user notices a mistake, and may not have been created yet
+	case !stored && user != acl.Wildcard:
+		return fmt.Sprintf("a Deny names '%s', which is not a stored user", user)
+	case !a.Resource.Operations().Has(a.Operation) && (a.Resource != acl.Cluster || a.Operation != acl.Delete):
+		return fmt.Sprintf("no request needs %s on a %s", a.Operation, a.Resource)
+	case a.Resource == acl.Topic && literal && exists && b.KafkaTopic(vhost, a.Name) == nil:
+		return fmt.Sprintf("a Deny names '%s', which is a queue or a partition and not a topic", a.Name)
+	}
+	return ""
+}
+
+// doubtfulDenies also finds the mistakes that were made with Kafka's tools, which show no warnings.
+func (d *doctor) doubtfulDenies(vhosts []string) {
+	denies := acl.Everything()
+	denies.Permission = acl.Deny
+	for _, vhost := range vhosts {
+		acls := broker.ACLsOf(d.s.opt.Broker, vhost)
+		if acls == nil {
+			continue
+		}
+		if warnings := d.s.aclWarnings(vhost, acls.List(denies)); len(warnings) > 0 {
+			d.find(api.Finding{
+				Severity: api.Note, Code: "kafka-deny-unused", Kind: "vhost", VHost: vhost, Name: vhost,
+				Summary: "A Kafka Deny ACL may protect nothing.",
+				Cause:   "The broker found that " + listNames(warnings),
+				Action:  "Check the output of firemq ctl list kafka-acls, and replace the ACLs that have a mistake.",
+			})
+		}
+	}
+}
