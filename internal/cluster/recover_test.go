@@ -102,8 +102,8 @@ func TestIndexOfOffloadedSegmentsSurvivesWithoutTheLog(t *testing.T) {
 	noError(t, store.Bridge(m.state.Index, nil, m.disk.guessName))
 	head, _ := store.Lookup("streams/offloaded.json")
 	log, _ := store.Lookup("streams/a.offloaded")
-	if head.Size != 2 || log.Size != 9 || m.disk.dataFormat() != 11 {
-		t.Errorf("found the head %+v, the log %+v and format %d", head, log, m.disk.dataFormat())
+	if head.Size != 2 || log.Size != 9 || m.disk.dataFormat().Format != 11 {
+		t.Errorf("found the head %+v, the log %+v and format %+v", head, log, m.disk.dataFormat())
 	}
 }
 
