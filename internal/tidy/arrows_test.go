@@ -268,7 +268,7 @@ var testArrows = map[string][]string{
 	"test/cluster":                      {"mgmt/api", "internal/frames/mqtt", "internal/frames/stream", "sdk/go", "test/internal/rawstream", "internal/cluster/status"},
 	"internal/frames/amqp10":            {"frames/amqp", "frames/fmq1"},
 	"session/amqp10":                    {"session/internal/sessiontest", "internal/vfs"},
-	"session": { "internal/acl", // the contract test drives all protocols
+	"session": {"internal/acl", // the contract test drives all protocols
 		"internal/procs",
 		"broker", "broker/auth", "broker/message", "frames/amqp", "frames/fmq1", "frames/table", "internal/frames/amqp10",
 		"internal/frames/mqtt", "internal/frames/stream", "internal/vfs", "session/amqp", "session/fmq1",
