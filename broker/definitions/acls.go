@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 
@@ -49,14 +50,20 @@ func aclDef(view *api.KafkaACL) (*acl.ACL, error) {
 	return a, cmp.Or(err, a.Validate())
 }
 
-func storedACLs(s *broker.Snapshot) (views []api.KafkaACL) {
-	for _, vhost := range s.VHosts {
-		slices.SortFunc(s.ACLs[vhost], acl.Compare)
-		for _, a := range s.ACLs[vhost] {
-			views = append(views, ACLOf(vhost, a))
+// storedACLs yields the ACLs in order. Each is valid until the next.
+func storedACLs(s *broker.Snapshot) iter.Seq[*api.KafkaACL] {
+	return func(yield func(*api.KafkaACL) bool) {
+		var view api.KafkaACL
+		for _, vhost := range s.VHosts {
+			slices.SortFunc(s.ACLs[vhost], acl.Compare)
+			for _, a := range s.ACLs[vhost] {
+				view = ACLOf(vhost, a)
+				if !yield(&view) {
+					return
+				}
+			}
 		}
 	}
-	return views
 }
 
 func (f *file) acls(s *broker.Snapshot) error {

@@ -140,7 +140,7 @@ func Encode(w io.Writer, s *broker.Snapshot) error {
 		listOf(d, topicsSection, s.Topics, topicOf)
 	}
 	if len(s.ACLs) > 0 {
-		listOf(d, aclsSection, storedACLs(s), as)
+		rowsOf(d, aclsSection, storedACLs(s))
 	}
 	d.object("firemq")
 	d.value("journal_position", s.Position)

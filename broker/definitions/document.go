@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"encoding/json"
 	"io"
+	"iter"
 )
 
 // document writes a JSON object as json.MarshalIndent would, but an element of a list at a time. The first error is
@@ -88,4 +89,25 @@ func listOf[T, E any](d *document, name string, items []T, of func(*T) E) {
 		d.w.WriteString("\n" + d.indent)
 	}
 	d.w.WriteByte(']')
+}
+
+// rowsOf writes a list with one line for each item. Indenting an item costs several times as much as
+// encoding it, and every save repeats that.
+func rowsOf[T any](d *document, name string, items iter.Seq[T]) {
+	d.name(name)
+	d.w.WriteByte('[')
+	separator := "\n"
+	for item := range items {
+		var row []byte
+		if d.err == nil {
+			row, d.err = json.Marshal(item)
+		}
+		if d.err != nil {
+			return
+		}
+		d.w.WriteString(separator + d.indent + " ")
+		_, d.err = d.w.Write(row)
+		separator = ",\n"
+	}
+	d.w.WriteString("\n" + d.indent + "]")
 }

@@ -93,9 +93,11 @@ func (a *ACL) covers(name string) bool {
 
 // Compare orders ACLs by their resources first.
 func Compare(a, b *ACL) int {
+	if c := cmp.Or(cmp.Compare(a.Resource, b.Resource), strings.Compare(a.Name, b.Name)); c != 0 {
+		return c // most pairs end here, and cmp.Or would evaluate the rest
+	}
 	return cmp.Or(
-		cmp.Compare(a.Resource, b.Resource), strings.Compare(a.Name, b.Name), cmp.Compare(a.Pattern, b.Pattern),
-		strings.Compare(a.Principal, b.Principal), strings.Compare(a.Host, b.Host),
+		cmp.Compare(a.Pattern, b.Pattern), strings.Compare(a.Principal, b.Principal), strings.Compare(a.Host, b.Host),
 		cmp.Compare(a.Operation, b.Operation), cmp.Compare(a.Permission, b.Permission))
 }
 
