@@ -143,8 +143,10 @@ func fetchFirst(t *testing.T, b *brokertest.Broker, topic string) (wantError fun
 	partition.PartitionMaxBytes = 1 << 20
 	request := kmsg.NewPtrFetchRequest()
 	request.MinBytes, request.MaxWaitMillis = 1, int32(time.Minute.Milliseconds())
-	request.Topics = []kmsg.FetchRequestTopic{{Topic: topic, Partitions: []kmsg.FetchRequestTopicPartition{partition}}}
-	broker := kafkaClient(t, b).SeedBrokers()[0]
+	client := kafkaClient(t, b)
+	id := must.Get(kadm.NewClient(client).ListTopics(bounded(t), topic))(t)[topic].ID
+	request.Topics = []kmsg.FetchRequestTopic{{TopicID: id, Partitions: []kmsg.FetchRequestTopicPartition{partition}}}
+	broker := client.SeedBrokers()[0]
 	result := make(chan error, 1)
 	go func() {
 		response, err := request.RequestWith(t.Context(), broker)
