@@ -28,6 +28,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/firelogin"
 	"github.com/firemq/firemq/internal/transport"
 )
 
@@ -416,6 +417,7 @@ var protocols = map[string]protocol{
 type target struct {
 	transport.Target
 	user, pass string
+	login      firelogin.Options
 	vhost      string
 	patience   time.Duration
 	acks       acks
@@ -472,6 +474,13 @@ func targetOf(o Options, raw string, p protocol) (target, error) {
 	if u.User != nil {
 		t.user = u.User.Username()
 		t.pass, _ = u.User.Password()
+	}
+	t.login = firelogin.Options{Auth: u.Query().Get("auth"), Compression: u.Query().Get("compression")}
+	if err := t.login.Validate(); err != nil {
+		return target{}, usagef("invalid URL: %v", err)
+	}
+	if (t.login.SCRAM() || t.login.Zstd()) && !t.webSocket() && !strings.HasPrefix(t.Scheme, "fire") {
+		return target{}, usagef("invalid URL: auth and compression need the FireMQ protocol")
 	}
 	if t.TLS, err = transport.TLS(o.CAFile, o.Insecure); err != nil {
 		return target{}, usagef("%v", err)

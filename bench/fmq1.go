@@ -5,9 +5,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/firelogin"
+	"github.com/firemq/firemq/internal/frames/zstdstream"
 )
 
 // fmq1Wire is a session. A subscription's handle is its number on the wire, less one.
@@ -62,6 +65,7 @@ func (w *fmq1Wire) open(to target) error {
 		Auth:   fmq1.Auth{Mech: "plain", User: to.user, Pass: to.pass},
 		Client: fmq1.AppendTable(nil, table.Table{{Name: "name", Value: table.StringValue("firemq bench")}}),
 	}
+	login := to.login.Begin(&hello)
 	var preface []byte
 	if !to.webSocket() {
 		preface = []byte(fmq1.Preface)
@@ -70,6 +74,9 @@ func (w *fmq1Wire) open(to target) error {
 		return err
 	}
 	f, err := w.frame()
+	if err == nil && f.Op == fmq1.OpAuth {
+		f, err = w.prove(login, f)
+	}
 	if err != nil {
 		return err
 	}
@@ -80,11 +87,33 @@ func (w *fmq1Wire) open(to target) error {
 	if err := fmq1.Decode(f.Header, &welcome); err != nil {
 		return err
 	}
+	if err := login.Verify(&welcome); err != nil {
+		return err
+	}
+	if to.login.Zstd() {
+		if !slices.Contains(welcome.Caps, fmq1.CapZstd) {
+			return errors.New("the broker declined zstd: upgrade it, or see its log")
+		}
+		w.conn = zstdstream.NewConn(w.conn, w.buf[w.r:w.w])
+		w.r = w.w
+	}
 	w.name = welcome.Server.Name + " " + welcome.Server.Version
 	if need := to.size + headerRoom; welcome.MaxFrame != 0 && uint32(need) > welcome.MaxFrame {
 		return fmt.Errorf("a body of %d bytes exceeds the broker's frame limit of %d bytes: use a smaller --size", to.size, welcome.MaxFrame)
 	}
 	return nil
+}
+
+// prove answers a SCRAM challenge, and returns the next frame.
+func (w *fmq1Wire) prove(login *firelogin.Login, challenge fmq1.Frame) (fmq1.Frame, error) {
+	proof, err := login.Respond(challenge)
+	if err == nil {
+		err = w.write(proof)
+	}
+	if err != nil {
+		return fmq1.Frame{}, err
+	}
+	return w.frame()
 }
 
 // ask sends a request, whose RID is w.rid, and waits for its answer.

@@ -142,7 +142,7 @@ func (l *link) fill() error {
 	}
 	n, err := l.conn.Read(l.buf[l.w:min(len(l.buf), l.w+readSize)])
 	l.w += n
-	if n > 0 {
+	if n > 0 || err == nil {
 		return nil
 	}
 	if errors.Is(err, io.EOF) {

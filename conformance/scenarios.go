@@ -99,4 +99,22 @@ var scenarios = []scenario{
 	{"recover-pending-subscribe", "an unanswered subscribe is resent once", "contract reconnect", recoverPendingSubscribe},
 	{"unsubscribe-disconnected", "unsubscribe needs no connection, and the subscription does not resume", "contract reconnect", unsubscribeDisconnected},
 	{"stream-replaced", "a subscription is cancelled if its stream was recreated during an outage", "contract reconnect streams", streamReplaced},
+
+	{"worker-cancelled", "a cancelled worker stops after its current message, and the rest returns without a delivery count", "workers", workerStops("cancel")},
+	{"worker-unsubscribed", "a worker whose subscription is closed stops in the same way", "workers", workerStops("unsubscribe")},
+	{"large-delivery", "a message of 128 MiB is received, and the subscription continues", "workers", largeDelivery},
+	{"large-delivery-refused", "a broker that ignores max_delivery cancels the subscription and keeps the message", "workers", largeDeliveryRefused},
+
+	{"url-parameters", "unknown, empty and repeated parameters are rejected", "scram", urlParameters},
+	{"scram-login", "both mechanisms log in without sending the password, and wrong credentials fail with 403", "scram", scramLogin},
+	{"scram-false-server", "a wrong or missing signature and an unsafe challenge fail with 403", "scram", scramFalseServer},
+	{"scram-no-fallback", "a broker without SCRAM fails with 540", "scram", scramNoFallback},
+	{"scram-reconnect", "a reconnection reports a broker without SCRAM and keeps trying", "scram reconnect", scramReconnect},
+
+	{"zstd-small-messages", "similar messages shrink to a third, even if they are sent one at a time", "zstd", zstdSmallMessages},
+	{"zstd-large-messages", "random, large and pipelined messages are preserved", "zstd workers", zstdLargeMessages},
+	{"zstd-declined", "a client reports a broker without compression, and continues uncompressed", "zstd", zstdDeclined},
+	{"zstd-reconnect", "a new connection starts new streams", "zstd reconnect", zstdReconnect},
+	{"zstd-invalid", "invalid input and input that expands past a limit end the connection", "zstd", zstdInvalid},
+	{"zstd-missing", "a platform without the codec rejects the option, and only such a platform", "scram", zstdMissing},
 }

@@ -176,6 +176,7 @@ var all = map[string]fields{
 	"subscribe_stream": {"sub": "", "queue": "", "prefetch": 10, "no_ack": false, "exclusive": false, "tag": "", "args": fields{}, "offset": "next", "name": ""},
 	"commit_offset":    {"queue": "", "name": "", "offset": 0},
 	"next":             {"sub": "", "timeout_ms": int(nextLimit / time.Millisecond)},
+	"work":             {"sub": "", "count": 0, "stop": "unsubscribe"},
 	"unsubscribe":      {"sub": ""},
 	"ack":              {"tag": "", "multiple": false},
 	"nack":             {"tag": "", "multiple": false, "requeue": false},

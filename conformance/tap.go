@@ -1,6 +1,7 @@
 package conformance
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"encoding/binary"
@@ -38,6 +39,10 @@ type tap struct {
 	// heartbeat, when it is not 0, is the interval in seconds that the broker is asked for; wished is what
 	// the client asked for.
 	heartbeat, wished uint32
+
+	edit      func(frame []byte) []byte // replaces the frames of both directions, unless it is nil
+	recording *bytes.Buffer             // has the driver's frames, unless it is nil
+	delivered int                       // bytes of the broker's frames
 }
 
 // pipe is one connection: bytes for the driver are written under its lock.
@@ -149,7 +154,7 @@ func copyFrames(from io.Reader, to func(frame []byte) error) {
 			return
 		}
 		n := binary.BigEndian.Uint32(size[:])
-		if n < 5 || n > 2*wire.DefaultMaxFrame {
+		if n < 5 || n > wire.MaxDelivery {
 			return
 		}
 		f := append(size[:], make([]byte, n)...)
@@ -169,6 +174,12 @@ func (t *tap) note(f []byte) []byte {
 	op := wire.Op(f[4])
 	t.seen[op]++
 	t.cond.Broadcast()
+	if t.recording != nil {
+		t.recording.Write(f)
+	}
+	if t.edit != nil {
+		f = t.edit(f)
+	}
 	if op != wire.OpHello || t.heartbeat == 0 {
 		return f
 	}
@@ -188,6 +199,10 @@ func (p *pipe) deliver(f []byte) error {
 	defer p.mu.Unlock()
 	t := p.t
 	t.mu.Lock()
+	t.delivered += len(f)
+	if t.edit != nil {
+		f = t.edit(f)
+	}
 	if t.hold[wire.Op(f[4])] {
 		t.held = append(t.held, f)
 		t.cond.Broadcast()

@@ -76,10 +76,11 @@ type Conn struct {
 	socketless    bool          // it has no descriptor of its own
 
 	// Owned by the reader.
-	carry  *pool.Buf     // received bytes that the session left; nil when there are none
-	want   int           // the length of carry at which the session can go on, 0: any more
-	waited time.Duration // in Wait, during the current turn
-	group  uint64        // see SetGroup
+	carry    *pool.Buf     // received bytes that the session left; nil when there are none
+	want     int           // the length of carry at which the session can go on, 0: any more
+	waited   time.Duration // in Wait, during the current turn
+	group    uint64        // see SetGroup
+	decoding *decoding     // nil without a codec; written with ctl held
 	// See ReportUrgency.
 	urgency  urgency.Level
 	ackTrial bool
@@ -147,9 +148,7 @@ func (c *Conn) open(h Handler) (ok bool) {
 	return true
 }
 
-// feed gives received bytes to the session, in place. What it leaves of them is carried over, and
-// of the next read only as many bytes join it as the session wants: a long read is never copied
-// for a short tail. By the reader.
+// feed is the turn for received bytes. By the reader.
 func (c *Conn) feed(b []byte) {
 	defer func() {
 		if v := recover(); v != nil {
@@ -162,6 +161,18 @@ func (c *Conn) feed(b []byte) {
 		c.received.Add(uint64(len(b)))
 		c.reads.Add(1)
 	}
+	if c.decoding == nil {
+		c.consume(b)
+	} else {
+		c.decoding.receive(b)
+	}
+	c.endTurn(began)
+}
+
+// consume gives input to the session, in place. What it leaves of it is carried over, and
+// of the next read only as many bytes join it as the session wants: a long read is never copied
+// for a short tail.
+func (c *Conn) consume(b []byte) {
 	for !c.closing.Load() {
 		var want, seen int // the session has seen that much of b
 		if c.carry == nil {
@@ -196,7 +207,6 @@ func (c *Conn) feed(b []byte) {
 			break
 		}
 	}
-	c.endTurn(began)
 }
 
 // endTurn flushes, and returns the time that the turn has spent in Wait. It is not busy time.
@@ -258,6 +268,11 @@ func (c *Conn) onData(b []byte) (n, want int) {
 func (c *Conn) Do(f func()) {
 	c.ctl.Lock()
 	defer c.ctl.Unlock()
+	c.post(f)
+}
+
+// post is Do with ctl held.
+func (c *Conn) post(f func()) {
 	if c.gone {
 		return
 	}
@@ -342,16 +357,24 @@ func (c *Conn) ReadLittle(on bool) {
 	c.setRate()
 }
 
-// setRate tells the transport what has changed. ctl held.
-func (c *Conn) setRate() {
-	c.RequestTick()
-	r := readMost
+// allowedRate returns how much input the session may get at once. ctl held.
+func (c *Conn) allowedRate() rate {
 	switch {
 	case c.linger != 0: // all is read, and dropped
 	case c.paused != 0 || c.queued || c.blocked:
-		r = readNone
+		return readNone
 	case c.little:
-		r = readLittle
+		return readLittle
+	}
+	return readMost
+}
+
+// setRate tells the transport what has changed. ctl held.
+func (c *Conn) setRate() {
+	c.RequestTick()
+	r := c.allowedRate()
+	if c.decoding != nil {
+		r = c.decoding.socketRate(r)
 	}
 	if r != c.rate && !c.gone {
 		c.rate = r
@@ -423,6 +446,9 @@ func (c *Conn) disconnect(err error) error {
 // finish ends the session of a disconnected connection.
 func (c *Conn) finish(err error) {
 	c.dropCarry()
+	if c.decoding != nil {
+		c.decoding.release()
+	}
 	c.callbacksDone = make(chan struct{}, 1)
 	if c.callbacks.Add(ended) > ended {
 		<-c.callbacksDone // they do not block

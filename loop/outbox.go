@@ -38,6 +38,8 @@ type seg struct {
 type segs struct {
 	s    []seg
 	next int
+	// encoding is the outbox's at the time of the swap, so that a codec starts between two frames.
+	encoding *encoding
 }
 
 var segsPool = sync.Pool{New: func() any { return &segs{s: make([]seg, 0, 8)} }}
@@ -63,6 +65,9 @@ func (l *segs) drop() {
 	for _, g := range l.s[l.next:] {
 		g.buf.Release()
 	}
+	if l.encoding != nil {
+		l.encoding.release()
+	}
 	l.free()
 }
 
@@ -71,7 +76,7 @@ func (l *segs) free() {
 		return
 	}
 	clear(l.s)
-	l.s, l.next = l.s[:0], 0
+	l.s, l.next, l.encoding = l.s[:0], 0, nil
 	segsPool.Put(l)
 }
 
@@ -90,6 +95,7 @@ type outbox struct {
 	block    *pool.Buf // under construction, with one reference; nil when there is none
 	tail     []byte    // the part of block that is not in a segment yet
 	staged   *segs     // complete segments; nil when there are none
+	encoding *encoding // nil without a codec
 	added    int       // bytes staged since Lock
 	size     int       // bytes staged since the last swap
 	grow     int       // bytes of the next block
@@ -264,6 +270,7 @@ func (o *outbox) next() step {
 	switch {
 	case o.dirty && (!o.held || o.finish):
 		o.flying = o.take()
+		o.flying.encoding = o.encoding
 		return stepWrite
 	case o.finish && !o.shut && !o.dead:
 		o.shut = true
@@ -312,9 +319,18 @@ func (c *Conn) Flush() {
 // then the write poller goes on. Called by the holder of busy, which pump gives back or hands over.
 func (c *Conn) pump(s step, budget int) {
 	for s == stepWrite {
-		n, full, err := c.tr.writev(c.out.flying.s[c.out.flying.next:])
-		if n > 0 {
+		var n, written int // bytes of the backlog, and on the wire
+		var full bool
+		var err error
+		if l := c.out.flying; l.encoding == nil {
+			n, full, err = c.tr.writev(l.s[l.next:])
+			written = n
 			budget -= n
+		} else {
+			n, written, full, err = l.encoding.writev(c.tr, l.s[l.next:])
+			budget -= encodingCost * n
+		}
+		if written > 0 {
 			c.wrote.Store(true)
 			c.RequestTick()
 		}
@@ -323,7 +339,7 @@ func (c *Conn) pump(s step, budget int) {
 			c.out.flying.free()
 			c.out.flying = nil
 		}
-		if s = c.sent(n, done); err == nil && s == stepWrite && (full || budget <= 0) {
+		if s = c.sent(n, written, done); err == nil && s == stepWrite && (full || budget <= 0) {
 			if c.tr.arm() {
 				return
 			}
@@ -343,11 +359,11 @@ func (c *Conn) pump(s step, budget int) {
 // sent takes n bytes off the backlog and says what the holder of busy does next. OnDrained is
 // called before busy is given back: what it stages is written by the caller's loop and not by a
 // Flush within it, so that calls do not nest without a bound.
-func (c *Conn) sent(n int, done bool) step {
+func (c *Conn) sent(n, written int, done bool) step {
 	o := &c.out
 	o.mu.Lock()
-	if n > 0 {
-		o.sent += uint64(n)
+	if written > 0 {
+		o.sent += uint64(written)
 		o.writes++
 	}
 	if !o.dead {

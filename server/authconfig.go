@@ -63,7 +63,7 @@ var authSettings = slices.Concat([]Setting{
 	},
 	{
 		Flag: "auth-mechanisms", Section: "auth", Key: "mechanisms", Default: "PLAIN,AMQPLAIN,EXTERNAL,ANONYMOUS,SCRAM-SHA-256,SCRAM-SHA-512", Arg: "names", kind: list,
-		Help:  "comma-separated SASL mechanisms of messaging clients; SCRAM is for Kafka clients",
+		Help:  "comma-separated SASL mechanisms of messaging clients; SCRAM is for Kafka and FireMQ protocol clients",
 		apply: field(func(c *Config) *[]string { return &c.Options.AuthMechanisms }, listOf("PLAIN", "AMQPLAIN", "EXTERNAL", "ANONYMOUS", "SCRAM-SHA-256", "SCRAM-SHA-512")),
 	},
 	{

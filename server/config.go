@@ -157,13 +157,18 @@ var baseSettings = []Setting{
 	},
 	{
 		Flag: "max-message-size", Section: "limits", Key: "message_size", Default: "128MiB", Arg: "size", kind: size, Live: true,
-		Help:  "maximum message body size; FireMQ protocol messages are also limited to one frame",
+		Help:  "maximum message body size; FireMQ protocol publishes are also limited to one frame",
 		apply: field(func(c *Config) *int { return &c.Options.MaxMessageSize }, sizeWithin(minMessageSize, maxMessageSize)),
 	},
 	{
 		Flag: "max-frame", Section: "limits", Key: "frame", Default: "16MiB", Arg: "size", kind: size, Live: true,
 		Help:  "maximum frame size of the FireMQ protocol",
 		apply: field(func(c *Config) *int { return &c.Options.MaxFrame }, sizeWithin(minFrame, maxFrame)),
+	},
+	{
+		Flag: "allow-compression", Section: "limits", Key: "compression", Default: "true", kind: boolean, Live: true,
+		Help:  "compress the traffic of FireMQ protocol clients that ask for it",
+		apply: field(func(c *Config) *bool { return &c.Options.NoCompression }, parseNegated),
 	},
 	{
 		Flag: "amqp-frame-max", Section: "limits", Key: "amqp_frame", Default: "0", Arg: "size", kind: size, Live: true,

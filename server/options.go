@@ -100,10 +100,11 @@ type Options struct {
 	DiskFreeLimit int64
 
 	// Limits of a connection, and of their number. Zero values are the defaults of the settings.
-	MaxConnections   int // 0: no limit
-	MaxMessageSize   int // bytes of a body
-	MaxFrame         int // bytes of a FireMQ protocol frame
-	AMQPFrameMax     int // frame_max offered to AMQP clients; 0: derived from MaxFrame
+	MaxConnections   int  // 0: no limit
+	MaxMessageSize   int  // bytes of a body
+	MaxFrame         int  // bytes of a FireMQ protocol frame
+	AMQPFrameMax     int  // frame_max offered to AMQP clients; 0: derived from MaxFrame
+	NoCompression    bool // decline FireMQ protocol clients' requests for compression
 	ChannelMax       uint16
 	Heartbeat        time.Duration // whole seconds; negative: none is offered
 	HandshakeTimeout time.Duration

@@ -252,7 +252,7 @@ func (s *Server) limitsOf(o *Options) *limits {
 		},
 		fmq1: fmq1.Options{
 			MaxFrame: uint32(o.MaxFrame), MaxMessageSize: o.MaxMessageSize, Heartbeat: o.Heartbeat, HandshakeTimeout: o.HandshakeTimeout,
-			Version: s.opt.Version, Pauses: &s.pauses, Log: s.part("fire"),
+			Version: s.opt.Version, Pauses: &s.pauses, Log: s.part("fire"), NoCompression: o.NoCompression,
 		},
 		mqtt: s.endpointOptions("mqtt", &s.opt.MQTT.ProtocolListeners, o), stomp: s.endpointOptions("stomp", &s.opt.STOMP, o),
 		kafka: s.kafkaOptions(o),

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/firemq/firemq/internal/scramtest"
+	"github.com/firemq/firemq/internal/scram"
 )
 
 // converse runs a client up to its proof. finish checks the server's signature.
@@ -21,7 +21,7 @@ func converse(t testing.TB, s *Store, m Mechanism, name, password string) (x *Co
 	if m == SCRAMSHA512 {
 		h = sha512.New
 	}
-	session, first := scramtest.Begin(h, name, password)
+	session, first := scram.Begin(h, name, password, "client-nonce")
 	x, err := s.BeginConversation(m, string(first), "key")
 	if err != nil {
 		t.Fatal(err)

@@ -22,6 +22,9 @@ type Hello struct {
 	Heartbeat uint32   `msg:"heartbeat,omitempty"` // seconds, 0: none
 	Client    Map      `msg:"client,omitzero"`     // a map, free-form
 	Caps      []string `msg:"caps,omitempty"`
+	// MaxDelivery is the largest deliver or get_ok that the client accepts, if that exceeds
+	// Welcome.MaxFrame.
+	MaxDelivery uint32 `msg:"max_delivery,omitempty"`
 }
 
 // Auth is the login inside Hello.
@@ -29,6 +32,12 @@ type Auth struct {
 	Mech string `msg:"mech,omitempty"` // "plain"
 	User string `msg:"user,omitempty"`
 	Pass string `msg:"pass,omitempty"`
+	Data string `msg:"data,omitempty"` // SCRAM's first message, in place of User and Pass
+}
+
+// AuthStep is the challenge or the proof of a SCRAM login (op 0x0A).
+type AuthStep struct {
+	Data string `msg:"data,omitempty"`
 }
 
 // Welcome accepts a Hello (op 0x02).
@@ -39,6 +48,7 @@ type Welcome struct {
 	Heartbeat uint32   `msg:"heartbeat,omitempty"` // seconds, 0: none
 	MaxFrame  uint32   `msg:"max_frame,omitempty"` // bytes, as counted by len
 	Caps      []string `msg:"caps,omitempty"`
+	Auth      string   `msg:"auth,omitempty"` // the server's signature after a SCRAM login
 }
 
 // Server names the broker inside Welcome.

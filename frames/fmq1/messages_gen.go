@@ -13,11 +13,11 @@ const (
 )
 
 // MarshalMsg implements msgp.Marshaler
-func (z Auth) MarshalMsg(b []byte) (o []byte, err error) {
+func (z *Auth) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(3)
-	var zb0001Mask uint8 /* 3 bits */
+	zb0001Len := uint32(4)
+	var zb0001Mask uint8 /* 4 bits */
 	_ = zb0001Mask
 	if z.Mech == "" {
 		zb0001Len--
@@ -30,6 +30,10 @@ func (z Auth) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Pass == "" {
 		zb0001Len--
 		zb0001Mask |= 0x4
+	}
+	if z.Data == "" {
+		zb0001Len--
+		zb0001Mask |= 0x8
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -50,6 +54,11 @@ func (z Auth) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "pass"
 			o = append(o, 0xa4, 0x70, 0x61, 0x73, 0x73)
 			o = msgp.AppendString(o, z.Pass)
+		}
+		if (zb0001Mask & 0x8) == 0 { // if not omitted
+			// string "data"
+			o = append(o, 0xa4, 0x64, 0x61, 0x74, 0x61)
+			o = msgp.AppendString(o, z.Data)
 		}
 	}
 	return
@@ -95,6 +104,12 @@ func (z *Auth) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "Pass")
 				return
 			}
+		case "data":
+			z.Data, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Data")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -108,8 +123,75 @@ func (z *Auth) UnmarshalMsg(bts []byte) (o []byte, err error) {
 }
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z Auth) Msgsize() (s int) {
-	s = 1 + 5 + msgp.StringPrefixSize + len(z.Mech) + 5 + msgp.StringPrefixSize + len(z.User) + 5 + msgp.StringPrefixSize + len(z.Pass)
+func (z *Auth) Msgsize() (s int) {
+	s = 1 + 5 + msgp.StringPrefixSize + len(z.Mech) + 5 + msgp.StringPrefixSize + len(z.User) + 5 + msgp.StringPrefixSize + len(z.Pass) + 5 + msgp.StringPrefixSize + len(z.Data)
+	return
+}
+
+// MarshalMsg implements msgp.Marshaler
+func (z AuthStep) MarshalMsg(b []byte) (o []byte, err error) {
+	o = msgp.Require(b, z.Msgsize())
+	// check for omitted fields
+	zb0001Len := uint32(1)
+	var zb0001Mask uint8 /* 1 bits */
+	_ = zb0001Mask
+	if z.Data == "" {
+		zb0001Len--
+		zb0001Mask |= 0x1
+	}
+	// variable map header, size zb0001Len
+	o = append(o, 0x80|uint8(zb0001Len))
+	if (zb0001Mask & 0x1) == 0 { // if not omitted
+		// string "data"
+		o = append(o, 0xa4, 0x64, 0x61, 0x74, 0x61)
+		o = msgp.AppendString(o, z.Data)
+	}
+	return
+}
+
+// UnmarshalMsg implements msgp.Unmarshaler
+func (z *AuthStep) UnmarshalMsg(bts []byte) (o []byte, err error) {
+	var field []byte
+	_ = field
+	var zb0001 uint32
+	zb0001, bts, err = msgp.ReadMapHeaderBytes(bts)
+	if err != nil {
+		err = msgp.WrapError(err)
+		return
+	}
+	if zb0001 > z2c18a699limitMaps {
+		err = msgp.ErrLimitExceeded
+		return
+	}
+	for zb0001 > 0 {
+		zb0001--
+		field, bts, err = msgp.ReadMapKeyZC(bts)
+		if err != nil {
+			err = msgp.WrapError(err)
+			return
+		}
+		switch msgp.UnsafeString(field) {
+		case "data":
+			z.Data, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Data")
+				return
+			}
+		default:
+			bts, err = msgp.Skip(bts)
+			if err != nil {
+				err = msgp.WrapError(err)
+				return
+			}
+		}
+	}
+	o = bts
+	return
+}
+
+// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
+func (z AuthStep) Msgsize() (s int) {
+	s = 1 + 5 + msgp.StringPrefixSize + len(z.Data)
 	return
 }
 
@@ -1239,8 +1321,8 @@ func (z *Get) UnmarshalMsg(bts []byte) (o []byte, err error) {
 func (z *Hello) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(6)
-	var zb0001Mask uint8 /* 6 bits */
+	zb0001Len := uint32(7)
+	var zb0001Mask uint8 /* 7 bits */
 	_ = zb0001Mask
 	if z.Ver == 0 {
 		zb0001Len--
@@ -1249,10 +1331,6 @@ func (z *Hello) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.VHost == "" {
 		zb0001Len--
 		zb0001Mask |= 0x2
-	}
-	if z.Auth == (Auth{}) {
-		zb0001Len--
-		zb0001Mask |= 0x4
 	}
 	if z.Heartbeat == 0 {
 		zb0001Len--
@@ -1265,6 +1343,10 @@ func (z *Hello) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Caps == nil {
 		zb0001Len--
 		zb0001Mask |= 0x20
+	}
+	if z.MaxDelivery == 0 {
+		zb0001Len--
+		zb0001Mask |= 0x40
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1281,46 +1363,12 @@ func (z *Hello) MarshalMsg(b []byte) (o []byte, err error) {
 			o = append(o, 0xa5, 0x76, 0x68, 0x6f, 0x73, 0x74)
 			o = msgp.AppendString(o, z.VHost)
 		}
-		if (zb0001Mask & 0x4) == 0 { // if not omitted
-			// string "auth"
-			o = append(o, 0xa4, 0x61, 0x75, 0x74, 0x68)
-			// check for omitted fields
-			zb0002Len := uint32(3)
-			var zb0002Mask uint8 /* 3 bits */
-			_ = zb0002Mask
-			if z.Auth.Mech == "" {
-				zb0002Len--
-				zb0002Mask |= 0x1
-			}
-			if z.Auth.User == "" {
-				zb0002Len--
-				zb0002Mask |= 0x2
-			}
-			if z.Auth.Pass == "" {
-				zb0002Len--
-				zb0002Mask |= 0x4
-			}
-			// variable map header, size zb0002Len
-			o = append(o, 0x80|uint8(zb0002Len))
-
-			// skip if no fields are to be emitted
-			if zb0002Len != 0 {
-				if (zb0002Mask & 0x1) == 0 { // if not omitted
-					// string "mech"
-					o = append(o, 0xa4, 0x6d, 0x65, 0x63, 0x68)
-					o = msgp.AppendString(o, z.Auth.Mech)
-				}
-				if (zb0002Mask & 0x2) == 0 { // if not omitted
-					// string "user"
-					o = append(o, 0xa4, 0x75, 0x73, 0x65, 0x72)
-					o = msgp.AppendString(o, z.Auth.User)
-				}
-				if (zb0002Mask & 0x4) == 0 { // if not omitted
-					// string "pass"
-					o = append(o, 0xa4, 0x70, 0x61, 0x73, 0x73)
-					o = msgp.AppendString(o, z.Auth.Pass)
-				}
-			}
+		// string "auth"
+		o = append(o, 0xa4, 0x61, 0x75, 0x74, 0x68)
+		o, err = z.Auth.MarshalMsg(o)
+		if err != nil {
+			err = msgp.WrapError(err, "Auth")
+			return
 		}
 		if (zb0001Mask & 0x8) == 0 { // if not omitted
 			// string "heartbeat"
@@ -1343,6 +1391,11 @@ func (z *Hello) MarshalMsg(b []byte) (o []byte, err error) {
 			for za0001 := range z.Caps {
 				o = msgp.AppendString(o, z.Caps[za0001])
 			}
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "max_delivery"
+			o = append(o, 0xac, 0x6d, 0x61, 0x78, 0x5f, 0x64, 0x65, 0x6c, 0x69, 0x76, 0x65, 0x72, 0x79)
+			o = msgp.AppendUint32(o, z.MaxDelivery)
 		}
 	}
 	return
@@ -1383,49 +1436,10 @@ func (z *Hello) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				return
 			}
 		case "auth":
-			var zb0002 uint32
-			zb0002, bts, err = msgp.ReadMapHeaderBytes(bts)
+			bts, err = z.Auth.UnmarshalMsg(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Auth")
 				return
-			}
-			if zb0002 > z2c18a699limitMaps {
-				err = msgp.ErrLimitExceeded
-				return
-			}
-			for zb0002 > 0 {
-				zb0002--
-				field, bts, err = msgp.ReadMapKeyZC(bts)
-				if err != nil {
-					err = msgp.WrapError(err, "Auth")
-					return
-				}
-				switch msgp.UnsafeString(field) {
-				case "mech":
-					z.Auth.Mech, bts, err = msgp.ReadStringBytes(bts)
-					if err != nil {
-						err = msgp.WrapError(err, "Auth", "Mech")
-						return
-					}
-				case "user":
-					z.Auth.User, bts, err = msgp.ReadStringBytes(bts)
-					if err != nil {
-						err = msgp.WrapError(err, "Auth", "User")
-						return
-					}
-				case "pass":
-					z.Auth.Pass, bts, err = msgp.ReadStringBytes(bts)
-					if err != nil {
-						err = msgp.WrapError(err, "Auth", "Pass")
-						return
-					}
-				default:
-					bts, err = msgp.Skip(bts)
-					if err != nil {
-						err = msgp.WrapError(err, "Auth")
-						return
-					}
-				}
 			}
 		case "heartbeat":
 			z.Heartbeat, bts, err = msgp.ReadUint32Bytes(bts)
@@ -1440,20 +1454,20 @@ func (z *Hello) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				return
 			}
 		case "caps":
-			var zb0003 uint32
-			zb0003, bts, err = msgp.ReadArrayHeaderBytes(bts)
+			var zb0002 uint32
+			zb0002, bts, err = msgp.ReadArrayHeaderBytes(bts)
 			if err != nil {
 				err = msgp.WrapError(err, "Caps")
 				return
 			}
-			if zb0003 > z2c18a699limitArrays {
+			if zb0002 > z2c18a699limitArrays {
 				err = msgp.ErrLimitExceeded
 				return
 			}
-			if cap(z.Caps) >= int(zb0003) {
-				z.Caps = (z.Caps)[:zb0003]
+			if cap(z.Caps) >= int(zb0002) {
+				z.Caps = (z.Caps)[:zb0002]
 			} else {
-				z.Caps = make([]string, zb0003)
+				z.Caps = make([]string, zb0002)
 			}
 			for za0001 := range z.Caps {
 				z.Caps[za0001], bts, err = msgp.ReadStringBytes(bts)
@@ -1461,6 +1475,12 @@ func (z *Hello) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					err = msgp.WrapError(err, "Caps", za0001)
 					return
 				}
+			}
+		case "max_delivery":
+			z.MaxDelivery, bts, err = msgp.ReadUint32Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "MaxDelivery")
+				return
 			}
 		default:
 			bts, err = msgp.Skip(bts)
@@ -1476,10 +1496,11 @@ func (z *Hello) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z *Hello) Msgsize() (s int) {
-	s = 1 + 4 + msgp.Uint64Size + 6 + msgp.StringPrefixSize + len(z.VHost) + 5 + 1 + 5 + msgp.StringPrefixSize + len(z.Auth.Mech) + 5 + msgp.StringPrefixSize + len(z.Auth.User) + 5 + msgp.StringPrefixSize + len(z.Auth.Pass) + 10 + msgp.Uint32Size + 7 + z.Client.Msgsize() + 5 + msgp.ArrayHeaderSize
+	s = 1 + 4 + msgp.Uint64Size + 6 + msgp.StringPrefixSize + len(z.VHost) + 5 + z.Auth.Msgsize() + 10 + msgp.Uint32Size + 7 + z.Client.Msgsize() + 5 + msgp.ArrayHeaderSize
 	for za0001 := range z.Caps {
 		s += msgp.StringPrefixSize + len(z.Caps[za0001])
 	}
+	s += 13 + msgp.Uint32Size
 	return
 }
 
@@ -2358,8 +2379,8 @@ func (z UpdateSecret) Msgsize() (s int) {
 func (z *Welcome) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(6)
-	var zb0001Mask uint8 /* 6 bits */
+	zb0001Len := uint32(7)
+	var zb0001Mask uint8 /* 7 bits */
 	_ = zb0001Mask
 	if z.Ver == 0 {
 		zb0001Len--
@@ -2384,6 +2405,10 @@ func (z *Welcome) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.Caps == nil {
 		zb0001Len--
 		zb0001Mask |= 0x20
+	}
+	if z.Auth == "" {
+		zb0001Len--
+		zb0001Mask |= 0x40
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -2449,6 +2474,11 @@ func (z *Welcome) MarshalMsg(b []byte) (o []byte, err error) {
 			for za0001 := range z.Caps {
 				o = msgp.AppendString(o, z.Caps[za0001])
 			}
+		}
+		if (zb0001Mask & 0x40) == 0 { // if not omitted
+			// string "auth"
+			o = append(o, 0xa4, 0x61, 0x75, 0x74, 0x68)
+			o = msgp.AppendString(o, z.Auth)
 		}
 	}
 	return
@@ -2562,6 +2592,12 @@ func (z *Welcome) UnmarshalMsg(bts []byte) (o []byte, err error) {
 					return
 				}
 			}
+		case "auth":
+			z.Auth, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Auth")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -2580,5 +2616,6 @@ func (z *Welcome) Msgsize() (s int) {
 	for za0001 := range z.Caps {
 		s += msgp.StringPrefixSize + len(z.Caps[za0001])
 	}
+	s += 5 + msgp.StringPrefixSize + len(z.Auth)
 	return
 }

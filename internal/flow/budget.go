@@ -61,6 +61,7 @@ type Budget struct {
 	reserveFor                         [2]int64 // the epoch and the size of the last refill
 
 	objects, declared, declaredCap atomic.Int64
+	compression                    atomic.Int64 // see ReserveCompression
 
 	// held is all incomplete input. unannounced is the part that no admitted message covers.
 	held, unannounced, inputCap atomic.Int64

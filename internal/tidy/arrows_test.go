@@ -133,7 +133,7 @@ var arrows = map[string][]string{
 	"session/internal/driver":           {"internal/admission", "internal/flow", "internal/urgency", "broker", "broker/auth", "frames/table", "session"},
 	"session/amqp":                      {"broker", "broker/auth", "broker/message", "broker/queue", "frames/amqp", "frames/table", "pool", "session", "session/internal/driver", "session/amqp10"},
 	"session/amqp10":                    {"broker", "broker/auth", "broker/message", "broker/policy", "frames/table", "internal/frames/amqp10", "internal/frames/amqp10/filter", "session/internal/driver", "pool", "route", "session"},
-	"session/fmq1":                      {"internal/monotonic", "internal/flow", "broker", "broker/message", "broker/queue", "frames/fmq1", "frames/table", "pool", "session", "session/internal/driver"},
+	"session/fmq1":                      {"internal/frames/zstdstream", "internal/wirecodec", "broker/auth", "internal/monotonic", "internal/flow", "broker", "broker/message", "broker/queue", "frames/fmq1", "frames/table", "pool", "session", "session/internal/driver"},
 	"session/internal/endpoint":         {"internal/forwarded", "broker", "broker/message", "frames/table", "session/internal/driver", "internal/flow", "internal/websocket", "session"},
 	"session/mqtt":                      {"internal/monotonic", "internal/flow", "broker", "broker/message", "broker/policy", "frames/amqp", "frames/table", "session/internal/driver", "session/internal/endpoint", "internal/frames/mqtt", "route", "session"},
 	"internal/frames/mqtt":              {},
@@ -146,7 +146,7 @@ var arrows = map[string][]string{
 	"session/kafka":                     {"internal/acl", "internal/dataformat", "internal/monotonic", "broker", "broker/auth", "broker/message", "broker/policy", "frames/table", "internal/flow", "internal/frames/kafka", "session/kafka/internal/kafkagroup", "session/kafka/internal/offsetlog", "pool", "session", "session/internal/driver"},
 	"internal/frames/stream":            {"internal/frames/chunk"},
 	"session/stream":                    {"internal/monotonic", "broker", "broker/auth", "broker/message", "frames/table", "internal/frames/chunk", "session/internal/driver", "internal/flow", "internal/frames/stream", "route", "session"},
-	"loop":                              {"internal/admission", "internal/monotonic", "internal/forwarded", "internal/websocket", "pool", "internal/procs", "internal/urgency"},
+	"loop":                              {"internal/wirecodec", "internal/admission", "internal/monotonic", "internal/forwarded", "internal/websocket", "pool", "internal/procs", "internal/urgency"},
 
 	// Replication, below the journal.
 	"internal/cluster/status":  {"internal/admission"},
@@ -199,8 +199,13 @@ var arrows = map[string][]string{
 	"": {"server"}, // package firemq
 
 	// Clients and commands.
-	"sdk/go":        {"frames/fmq1", "frames/table", "internal/transport"},
-	"bench":         {"frames/amqp", "frames/fmq1", "frames/table", "internal/transport", "server"},
+	"internal/scram":             {},
+	"internal/wirecodec":         {},
+	"internal/firelogin":         {"frames/fmq1", "internal/scram"},
+	"internal/frames/zstdstream": {"frames/fmq1", "internal/websocket", "internal/wirecodec"},
+
+	"sdk/go":        {"internal/frames/zstdstream", "internal/firelogin", "frames/fmq1", "frames/table", "internal/transport"},
+	"bench":         {"internal/frames/zstdstream", "internal/firelogin", "frames/amqp", "frames/fmq1", "frames/table", "internal/transport", "server"},
 	"bench/plot":    {},
 	"bench/paired":  {"frames/table", "mgmt/api", "internal/testca", "bench", "bench/plot", "internal/ports", "internal/procgroup", "frames/amqp", "internal/frames/mqtt"},
 	"bench/profile": {"bench", "server"},
@@ -213,7 +218,7 @@ var arrows = map[string][]string{
 	},
 
 	// What checks clients.
-	"conformance":            {"internal/testca", "internal/ports", "frames/fmq1", "internal/websocket"},
+	"conformance":            {"internal/frames/zstdstream", "internal/testca", "internal/ports", "frames/fmq1", "internal/websocket"},
 	"cmd/firemq-conformance": {"conformance"},
 	"sdk/go/conformance":     {"sdk/go", "frames/fmq1"},
 
@@ -221,7 +226,6 @@ var arrows = map[string][]string{
 	"internal/rawamqp":         {"frames/amqp", "frames/table"},
 	"internal/must":            {},
 	"internal/tier":            {},
-	"internal/scramtest":       {},
 	"internal/seeded":          {},
 	"test/internal/brokertest": {"internal/apiclient", "internal/cluster/status", "internal/listeners", "internal/procgroup", "internal/leak", "internal/ports", "sdk/go"},
 	"test/internal/rawstream":  {"internal/frames/chunk", "internal/frames/stream"},
@@ -260,7 +264,7 @@ var testArrows = map[string][]string{
 	"frames/amqp":                       {"frames/amqp/text"},
 	"loop":                              {"session"}, // that a connection is the outbox that sessions need
 	"session/amqp":                      {"session/internal/sessiontest", "broker/policy", "frames/amqp/text", "internal/vfs", "journal"},
-	"session/fmq1":                      {"session/internal/sessiontest", "broker/auth", "internal/vfs", "journal"},
+	"session/fmq1":                      {"session/internal/sessiontest", "internal/vfs", "journal"},
 	"sdk/go":                            {""}, // a whole broker
 	"server":                            {"internal/rawamqp", "internal/transport", "pool", "sdk/go"},
 	"internal/cluster/replica":          {"journal"},
@@ -300,9 +304,9 @@ var testArrows = map[string][]string{
 	"broker/internal/streams":           {"frames/amqp", "internal/frames/kafka/kafkatest"},
 	"internal/frames/kafka":             {"internal/frames/kafka/kafkatest"},
 	"session/kafka/internal/kafkagroup": {"broker/message", "frames/amqp", "internal/frames/kafka/kafkatest", "internal/vfs"},
-	"session/kafka":                     {"frames/amqp", "internal/scramtest", "internal/bucket/ranged", "internal/offload", "internal/frames/kafka/kafkatest", "internal/offload", "internal/vfs", "session/internal/sessiontest"},
-	"broker/auth":                       {"internal/scramtest"},
-	"test/kafka":                        {"internal/frames/kafka/kafkatest", "internal/scramtest", "internal/cluster/status", "mgmt/api"},
+	"session/kafka":                     {"frames/amqp", "internal/scram", "internal/bucket/ranged", "internal/offload", "internal/frames/kafka/kafkatest", "internal/offload", "internal/vfs", "session/internal/sessiontest"},
+	"broker/auth":                       {"internal/scram"},
+	"test/kafka":                        {"internal/frames/kafka/kafkatest", "internal/scram", "internal/cluster/status", "mgmt/api"},
 
 	"test/qualify":         {"internal/bucket/buckettest", "mgmt/api", "internal/cluster/status", "internal/procs", "sdk/go"},
 	"test/federationbench": {"frames/amqp", "internal/rawamqp"},
@@ -330,7 +334,7 @@ var homes = map[string][]string{
 	"github.com/hanwen/go-fuse/v2":            {"bench/paired"},
 	"github.com/cespare/xxhash/v2":            {"broker", "broker/datadir", "broker/internal/topics", "internal/cluster/wal", "internal/dedup", "journal", "mgmt", "route", "session/amqp10", "session/kafka"},
 	"github.com/VictoriaMetrics/metrics":      {"mgmt/internal/metrics"},
-	"github.com/klauspost/compress":           {"internal/frames/chunk", "mgmt/internal/metrics", "internal/frames/kafka", "internal/frames/kafka/kafkatest"},
+	"github.com/klauspost/compress":           {"internal/frames/zstdstream", "internal/frames/chunk", "mgmt/internal/metrics", "internal/frames/kafka", "internal/frames/kafka/kafkatest"},
 	"github.com/HdrHistogram/hdrhistogram-go": {"bench", "bench/paired"},
 	"github.com/spf13/cobra":                  {"cmd/firemq"},
 	"github.com/spf13/pflag":                  {"cmd/firemq"},

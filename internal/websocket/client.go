@@ -22,7 +22,7 @@ import (
 const (
 	bufferSize = 64 << 10
 	// clientLimit bounds a message that comes in fragments: servers send none, a proxy might.
-	clientLimit = 128 << 20
+	clientLimit = 1 << 30
 	// maxReason is how much of a refusal's body is repeated.
 	maxReason = 512
 	// goodbye is how long Close tries to send a close frame.

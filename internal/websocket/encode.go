@@ -12,6 +12,12 @@ func AppendStreamControl(dst []byte, op Op, payload []byte) []byte {
 	return append(dst, payload...)
 }
 
+// StreamControlSize reports whether stream begins with a control frame, and its size with the prefix.
+func StreamControlSize(stream []byte) (size int, ok bool) {
+	prefix := binary.BigEndian.Uint32(stream)
+	return PrefixSize + int(prefix&(1<<24-1)), prefix&controlBit != 0
+}
+
 // Encoder makes frames of a stream, each message one frame. Use it from one goroutine at a time.
 type Encoder struct {
 	// Key gives a fresh masking key for each frame, unpredictable to those who choose the payloads

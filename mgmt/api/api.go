@@ -303,6 +303,7 @@ type Connection struct {
 	PeerPort          int               `json:"peer_port" part:"addresses"`
 	Channels          int               `json:"channels"`
 	ChannelMax        uint16            `json:"channel_max"`
+	Compression       string            `json:"compression,omitempty"`
 	FrameMax          uint32            `json:"frame_max"`
 	Timeout           uint16            `json:"timeout"` // heartbeat, s
 	SSL               bool              `json:"ssl" part:"addresses"`

@@ -95,6 +95,7 @@ function connection(ctx, name) {
     fill(details, facts([
       ["User", c.user], ["Vhost", c.vhost], ["Client", `${c.peer_host}:${c.peer_port}`], ["Connected", `${date(c.connected_at)}, ${duration(Date.now() - c.connected_at)} ago`],
       ["Login", c.auth_mechanism], ["Heartbeat", c.timeout ? `${c.timeout} s` : "off"], ["Node", c.node], ["Container ID", c.container_id],
+      ["Compression", c.compression ?? null],
       ["Max frame size", c.frame_max ? bytes(c.frame_max) : null], ["Channels", c.channel_max > 1 ? `${num(c.channels)} of ${num(c.channel_max)}` : null],
       ["TLS", c.ssl_protocol && `${c.ssl_protocol.replace("tlsv", "")}, ${c.ssl_cipher}`],
       ["Certificate", c.peer_cert_subject], ["Issuer", c.peer_cert_issuer], ["Validity", c.peer_cert_validity],

@@ -87,6 +87,9 @@ func Dial(ctx context.Context, url string) (*Client, error) {
 
 // Dial connects as c says. ctx limits connecting only. Errors are those of the function Dial.
 func (c Config) Dial(ctx context.Context) (*Client, error) {
+	if err := c.checkLogin(); err != nil {
+		return nil, err
+	}
 	c = c.withDefaults()
 	next := 0
 	l, err := c.openAny(ctx, &next)

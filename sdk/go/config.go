@@ -34,6 +34,13 @@ type Config struct {
 	CertificateLogin bool
 	VHost            string // empty: /
 
+	// Auth is "plain" (the default), "scram-sha-256", its short form "scram", or "scram-sha-512". With
+	// SCRAM the client never sends the password, and verifies the broker. It does not fall back to plain.
+	Auth string
+	// Compression is "none" (the default) or "zstd", which saves bandwidth at the cost of CPU time. If
+	// the broker declines, the connection is uncompressed and OnError receives an error 540.
+	Compression string
+
 	// Fallbacks are the other nodes of a cluster, as host:port. The client tries Addr and these in
 	// turn. They share 10 s, or the shorter time that Dial's context allows.
 	Fallbacks []string
@@ -81,6 +88,7 @@ type Config struct {
 // "/" is written %2F or left out. Errors are *InvalidError and never contain the password.
 //
 // The host may be a list, as in fire://a,b:5683,c/vhost. Hosts after the first become Fallbacks.
+// The query can set Auth and Compression, as in fire://host/vhost?auth=scram&compression=zstd.
 func ParseURL(s string) (Config, error) {
 	urls, err := transport.SplitHosts(s)
 	if err != nil {
@@ -135,23 +143,31 @@ func parseSingleURL(s string) (Config, error) {
 	return c.withDefaults(), nil
 }
 
-// place takes vhost and path from the URL.
+// place takes vhost, path and parameters from the URL.
 func (c *Config) place(u *url.URL) error {
-	if !c.webSocket() {
-		if u.RawQuery != "" || u.ForceQuery {
-			return invalid("a %s:// URL must not have a query: the vhost is its path", c.Scheme)
-		}
-		c.VHost = strings.TrimPrefix(u.Path, "/")
-		return nil
-	}
 	query, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
 		return invalid("the query of the URL cannot be read: percent-encode special characters in the vhost")
 	}
+	valid := c.webSocket() || !u.ForceQuery
 	for name, values := range query {
-		if name != "vhost" || len(values) != 1 {
-			return invalid("the query of a %s:// URL must be a single vhost=name", c.Scheme)
-		}
+		// An empty value, as from an unset variable, must not select a plain login.
+		isOption := (name == "auth" || name == "compression") && values[0] != ""
+		valid = valid && len(values) == 1 && (isOption || name == "vhost" && c.webSocket())
+	}
+	switch {
+	case !valid && c.webSocket():
+		return invalid("the query of a %s:// URL can have a single vhost=name, auth=mechanism and compression=codec", c.Scheme)
+	case !valid:
+		return invalid("a %s:// URL must not have a query other than a single auth=mechanism and compression=codec: the vhost is its path", c.Scheme)
+	}
+	c.Auth, c.Compression = query.Get("auth"), query.Get("compression")
+	if err := c.checkLogin(); err != nil {
+		return err
+	}
+	if !c.webSocket() {
+		c.VHost = strings.TrimPrefix(u.Path, "/")
+		return nil
 	}
 	c.VHost = query.Get("vhost")
 	if c.Path = u.EscapedPath(); c.Path == "/" {

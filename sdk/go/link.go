@@ -1,20 +1,18 @@
 package fire
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/firemq/firemq/frames/fmq1"
-	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/frames/zstdstream"
 )
 
 // link is one connection to the broker. A Client has one at a time, and another when it reconnects.
@@ -23,6 +21,8 @@ type link struct {
 	id         string        // immutable
 	server     string        // immutable
 	maxFrame   uint32        // immutable
+	maxInput   uint32        // immutable; the largest frame from the broker
+	compressed bool          // immutable
 	heartbeat  time.Duration // immutable; 0: none
 	hasStreams bool          // immutable
 	canPeek    bool          // immutable
@@ -51,9 +51,13 @@ func (c Config) open(ctx context.Context) (*link, error) {
 		}
 		return nil, fmt.Errorf("fire: connect to %s: %w", c.Addr, err)
 	}
-	l := &link{conn: conn, maxFrame: fmq1.MaxBeforeWelcome, in: &input{buf: make([]byte, readBuffer)}, done: make(chan struct{})}
+	l := &link{conn: conn, maxInput: fmq1.MaxBeforeWelcome, in: &input{buf: make([]byte, readBuffer)}, done: make(chan struct{})}
 	err = l.within(ctx, func() error { return l.login(&c) })
 	if err == nil {
+		if l.compressed {
+			l.conn = zstdstream.NewConn(conn, l.in.buf[l.in.r:l.in.w])
+			l.in.r = l.in.w
+		}
 		l.since = time.Now()
 		return l, nil
 	}
@@ -74,67 +78,10 @@ func (l *link) within(ctx context.Context, talk func() error) error {
 	return err
 }
 
-var errNotFire = errors.New("this is a port for AMQP 0-9-1; the FireMQ protocol has its own, 5673 by default")
-
-// login says hello and waits for welcome.
-func (l *link) login(c *Config) error {
-	name := c.Name
-	if name == "" {
-		name = "firemq-go"
-	}
-	info := table.Table{}
-	for _, kv := range [][2]string{{"name", name}, {"version", Version}, {"lang", "go"}} {
-		info = append(info, table.Field{Name: kv[0], Value: table.Value{Kind: table.String, Str: kv[1]}})
-	}
-	hello := fmq1.Hello{
-		Ver: fmq1.Version, VHost: c.VHost, Auth: c.auth(),
-		Heartbeat: uint32(c.Heartbeat / time.Second), Client: fmq1.AppendTable(nil, info),
-		Caps: []string{
-			"confirms", "credit", "mandatory", fmq1.CapPeek, fmq1.CapStreams, fmq1.CapRelease, fmq1.CapFlowPermits, fmq1.CapStreamID,
-		},
-	}
-	if _, err := l.conn.Write(fmq1.Append(c.preface(), fmq1.OpHello, &hello)); err != nil {
-		return err
-	}
-	for {
-		f, err := l.await()
-		if err != nil {
-			if bytes.HasPrefix(l.in.buf[l.in.r:l.in.w], []byte("AMQP")) { // 0-9-1 4.2.2: the answer to a wrong header
-				err = errNotFire
-			}
-			return err
-		}
-		switch f.Op {
-		case fmq1.OpWelcome:
-			var w fmq1.Welcome
-			if err := fmq1.Decode(f.Header, &w); err != nil {
-				return err
-			}
-			if w.Ver != fmq1.Version {
-				return fmt.Errorf("the broker speaks version %d of the protocol, this client %d", w.Ver, fmq1.Version)
-			}
-			l.hasStreams = slices.Contains(w.Caps, fmq1.CapStreams)
-			l.canPeek = slices.Contains(w.Caps, fmq1.CapPeek)
-			l.id, l.server = w.ConnID, w.Server.Name+" "+w.Server.Version
-			l.maxFrame, l.heartbeat = w.MaxFrame, time.Duration(w.Heartbeat)*time.Second
-			return nil
-		case fmq1.OpError:
-			var e fmq1.ServerError
-			if err := fmq1.Decode(f.Header, &e); err != nil {
-				return err
-			}
-			return serverError(&e)
-		case fmq1.OpPing, fmq1.OpPong:
-		default:
-			return fmt.Errorf("the broker sent %s before welcome", f.Op)
-		}
-	}
-}
-
 // await waits for the next frame, before the loops do.
 func (l *link) await() (fmq1.Frame, error) {
 	for {
-		f, ok, err := l.in.next(l.maxFrame)
+		f, ok, err := l.in.next(l.maxInput)
 		if ok || err != nil {
 			return f, err
 		}
@@ -147,6 +94,9 @@ func (l *link) await() (fmq1.Frame, error) {
 // start starts writer and heartbeats. c.mu held.
 func (c *Client) start(l *link) {
 	c.link = l
+	if c.cfg.loginOptions().Zstd() && !l.compressed {
+		c.report(&ServerError{Code: fmq1.NotImplemented, Msg: compressionDeclined})
+	}
 	l.loops.Add(1)
 	go c.writeLoop(l)
 	if l.heartbeat > 0 {
@@ -289,7 +239,7 @@ func (in *input) fill(conn net.Conn) error {
 // read handles what arrives, one lock for all that came with a read, until the link breaks.
 func (c *Client) read(l *link) error {
 	for {
-		err := c.handle(l.in, l.maxFrame)
+		err := c.handle(l.in, l.maxInput)
 		if err == nil {
 			if err = l.in.fill(l.conn); err == nil {
 				l.reads.Add(1)
@@ -441,11 +391,4 @@ func (c *Client) closedByServer(f fmq1.Frame) error {
 	c.link.conn.Write(b) // best effort: the broker closes anyway
 	c.closing = false
 	return &ServerError{Code: int(m.Code), Msg: m.Msg, Fatal: true}
-}
-
-func (c *Config) auth() fmq1.Auth {
-	if c.CertificateLogin {
-		return fmq1.Auth{Mech: "external"}
-	}
-	return fmq1.Auth{Mech: "plain", User: c.User, Pass: c.Password}
 }

@@ -120,7 +120,7 @@ func (c *Client) reconnect() *link {
 		c.mu.Lock()
 		c.lost = err
 		c.pause(false)
-		if e, ok := errors.AsType[*ServerError](err); ok && sameOnEveryNode(e) && e.Msg != refusal {
+		if e, ok := errors.AsType[*ServerError](err); ok && (sameOnEveryNode(e) || e.Code == fmq1.NotImplemented) && e.Msg != refusal {
 			refusal = e.Msg
 			c.report(e)
 		}

@@ -12,11 +12,16 @@ import (
 //
 // If the broker refuses the secret (403 or 530), the client keeps the previous one. An older broker
 // responds with 540, and the new secret then applies from the next connection.
+//
+// With SCRAM the password is not sent. It applies from the next connection, which also verifies it.
 func (c *Client) UpdateSecret(ctx context.Context, secret string) error {
 	c.mu.Lock()
 	previous := c.secret
 	c.secret = secret
 	c.mu.Unlock()
+	if c.cfg.loginOptions().SCRAM() {
+		return c.Err()
+	}
 	_, err := c.do(ctx, &call{op: fmq1.OpUpdateSecret, build: func(rid uint64) fmq1.Header {
 		return &fmq1.UpdateSecret{RID: rid, Secret: secret}
 	}})

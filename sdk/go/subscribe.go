@@ -209,9 +209,17 @@ func (s *Subscription) interrupt() {
 
 // Next waits for a message. The delivery owns its memory. Acknowledge it with its Ack, Nack or Reject.
 //
+// Once ctx has ended, Next fails even if messages are buffered. They stay in the buffer, until
+// Unsubscribe or Close returns them to the queue. With NoAck they exist nowhere else: to lose none,
+// call Unsubscribe, and then Next with another context until ErrUnsubscribed.
+//
 // Errors: *CancelledError when the broker ended the subscription, ErrUnsubscribed, ErrClosed, ctx's.
 func (s *Subscription) Next(ctx context.Context) (*Delivery, error) {
 	for {
+		if err := ctx.Err(); err != nil {
+			s.signal() // this call may have taken the wake-up of another receiver
+			return nil, err
+		}
 		s.c.mu.Lock()
 		for b := s.front(); b != nil; b = s.front() {
 			d := b.claim()

@@ -125,7 +125,7 @@ func (s *Session) getOne(f wire.Frame) {
 		if m.Peek == "" {
 			s.failed(0, s.giveBack(s.get.tag))
 		}
-		s.fail(m.RID, misfit(s.get.tooLarge, s.opt.MaxFrame))
+		s.fail(m.RID, misfit(s.get.tooLarge, s.maxDelivery))
 	default:
 		s.peer.Replied()
 	}
@@ -157,7 +157,7 @@ func (s *Session) dropSubscription(c *broker.Consumer, tag uint64, size int) {
 	if s.subs[c.Handle] == c {
 		delete(s.subs, c.Handle)
 		s.ch.Cancel(c.Tag)
-		f := misfit(size, s.opt.MaxFrame)
+		f := misfit(size, s.maxDelivery)
 		s.stage(wire.OpCancelled, &wire.Cancelled{Sub: c.Handle, Code: f.code, Msg: f.text})
 	}
 	s.failed(0, s.giveBack(tag))

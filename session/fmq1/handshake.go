@@ -1,6 +1,7 @@
 package fmq1
 
 import (
+	"log/slog"
 	"slices"
 	"time"
 
@@ -28,7 +29,9 @@ func needsUTF8(caps []string, client table.Table) bool {
 // op and the heartbeat ops are no errors before hello either.
 func (s *Session) beforeWelcome(f wire.Frame) {
 	switch {
-	case f.Op == wire.OpHello:
+	case f.Op == wire.OpAuth && s.scram != nil:
+		s.verifyProof(f)
+	case f.Op == wire.OpHello && s.scram == nil:
 		s.hello(f)
 	case f.Op == wire.OpPing:
 		s.pong()
@@ -37,6 +40,8 @@ func (s *Session) beforeWelcome(f wire.Frame) {
 		s.closed()
 	case !f.Op.Known():
 		s.unknown(f)
+	case s.scram != nil:
+		s.fatal(0, faultOf(wire.CommandInvalid, "%s before the response to the SCRAM challenge", f.Op))
 	default:
 		rid := uint64(0)
 		if !f.Op.HasPayload() {
@@ -62,33 +67,51 @@ func (s *Session) hello(f wire.Frame) {
 		s.fatal(0, faultOf(wire.NotImplemented, "protocol version %d is not supported, this server speaks %d", m.Ver, wire.Version))
 		return
 	}
-	// Without PLAIN, a certificate also logs in clients whose SDK cannot choose a mechanism.
-	cert := s.peer.Certificate()
-	external := cert != nil && (m.Auth.Mech == "external" || !s.b.AllowsMechanism("PLAIN"))
-	if !external && m.Auth.Mech != "plain" && m.Auth.Mech != "" {
-		s.fatal(0, faultOf(wire.NotImplemented, "authentication mechanism '%.32s' is not supported, this server has plain", m.Auth.Mech))
-		return
-	}
 	if m.VHost == "" {
 		m.VHost = s.opt.VHost
 	}
 	info := &s.peer.Info
 	info.VHost, info.Properties, info.FrameMax, info.ChannelMax = m.VHost, client, s.opt.MaxFrame, 1
 	info.Heartbeat = uint16(min(negotiate(m.Heartbeat, s.opt.Heartbeat), 1<<16-1))
+	if mechanism, ok := scramMechanisms[m.Auth.Mech]; ok {
+		s.challenge(&m, mechanism)
+		return
+	}
+	// Without PLAIN, a certificate also logs in clients whose SDK cannot choose a mechanism.
+	cert := s.peer.Certificate()
+	external := cert != nil && (m.Auth.Mech == "external" || !s.b.AllowsMechanism("PLAIN"))
+	if !external && m.Auth.Mech != "plain" && m.Auth.Mech != "" {
+		s.fatal(0, faultOf(wire.NotImplemented, "authentication mechanism '%.32s' is not supported, this server has plain, scram-sha-256 and scram-sha-512", m.Auth.Mech))
+		return
+	}
 	// Decoding has copied every field of m, so the read buffer may be reused during the login.
 	c := driver.Credentials{Mechanism: driver.Plain, User: m.Auth.User, Password: m.Auth.Pass}
 	if external {
 		c.Mechanism = driver.External
 	}
-	s.peer.Login(c, func(e *broker.Error) { s.finishLogin(&m, e) })
+	s.login(&m, c)
 }
 
-// finishLogin responds to hello.
-func (s *Session) finishLogin(m *wire.Hello, e *broker.Error) {
-	if e != nil {
-		s.endFor(0, refused(e))
-		return
+func (s *Session) login(m *wire.Hello, c driver.Credentials) {
+	s.peer.Login(c, func(e *broker.Error) {
+		switch {
+		case e != nil:
+			s.endFor(0, refused(e))
+		case c.Conversation != nil:
+			s.finishLogin(m, c.Conversation.Signature())
+		default:
+			s.finishLogin(m, "")
+		}
+	})
+}
+
+// finishLogin opens the vhost and responds to hello. signature is that of a SCRAM login.
+func (s *Session) finishLogin(m *wire.Hello, signature string) {
+	var declined error
+	if slices.Contains(m.Caps, wire.CapZstd) {
+		declined = s.reserveCompression()
 	}
+	var e *broker.Error
 	if s.conn, s.ch, e = s.peer.OpenChannel(&s.peer, (*sink)(s)); e != nil {
 		s.fatal(0, refused(e))
 		return
@@ -99,6 +122,16 @@ func (s *Session) finishLogin(m *wire.Hello, e *broker.Error) {
 			caps = append(slices.Clip(caps), optional)
 		}
 	}
+	if slices.Contains(m.Caps, wire.CapSCRAM) && s.offersSCRAM() {
+		caps = append(slices.Clip(caps), wire.CapSCRAM)
+	}
+	if s.compressed {
+		caps = append(slices.Clip(caps), wire.CapZstd)
+		s.startCompression()
+	} else if declined != nil {
+		s.peer.Log(slog.LevelWarn, "compression declined", "reason", declined.Error())
+	}
+	s.maxDelivery = max(s.opt.MaxFrame, min(m.MaxDelivery, wire.MaxDelivery))
 	s.streams = slices.Contains(m.Caps, wire.CapStreams)
 	s.release = slices.Contains(m.Caps, wire.CapRelease)
 	s.streamID = slices.Contains(m.Caps, wire.CapStreamID)
@@ -106,7 +139,7 @@ func (s *Session) finishLogin(m *wire.Hello, e *broker.Error) {
 	if needsUTF8(m.Caps, s.peer.Info.Properties) {
 		s.text = new(escapers)
 	}
-	s.welcome(s.peer.Info.Name, negotiate(m.Heartbeat, s.opt.Heartbeat), caps)
+	s.welcome(s.peer.Info.Name, negotiate(m.Heartbeat, s.opt.Heartbeat), caps, signature)
 }
 
 // updateSecret verifies a new token or password while input continues, so its reply is not ordered.
@@ -132,13 +165,13 @@ func negotiate(client uint32, server time.Duration) uint32 {
 	return min(client, uint32(max(1, server/time.Second)))
 }
 
-func (s *Session) welcome(id string, heartbeat uint32, caps []string) {
+func (s *Session) welcome(id string, heartbeat uint32, caps []string, signature string) {
 	beat := time.Duration(heartbeat) * time.Second
 	s.peer.SetHeartbeat(beat/2, 2*beat)
 	s.state = open
 	m := wire.Welcome{
 		Ver: wire.Version, Server: wire.Server{Name: "firemq", Version: s.opt.Version}, ConnID: id,
-		Heartbeat: heartbeat, MaxFrame: s.opt.MaxFrame, Caps: caps,
+		Heartbeat: heartbeat, MaxFrame: s.opt.MaxFrame, Caps: caps, Auth: signature,
 	}
 	s.o.Lock()
 	s.o.Put(wire.Append(s.o.Tail(wire.Overhead+m.Msgsize()), wire.OpWelcome, &m))

@@ -87,7 +87,7 @@ func (k *sink) Deliver(d *broker.Delivery) {
 		HasOffset: d.HasOffset, Offset: d.Offset,
 	}
 	room := wire.Overhead + len(h.Exchange) + len(h.Key) + len(props) + len(headers)
-	if size := len(m.Body()); room+size > int(s.opt.MaxFrame) {
+	if size := len(m.Body()); room+size > int(s.maxDelivery) {
 		c, tag := d.Consumer, d.Tag
 		d.Unsent = true
 		s.peer.After(func() { s.dropSubscription(c, tag, size) })
@@ -162,7 +162,7 @@ func (s *Session) stageGet(d *broker.Delivery, remaining int) {
 	}
 	// Overhead has room for a cursor (51 bytes at most), so every message that fits a get fits a peek.
 	room := wire.Overhead + len(h.Exchange) + len(h.Key) + len(props) + len(headers)
-	if room+len(m.Body()) > int(s.opt.MaxFrame) {
+	if room+len(m.Body()) > int(s.maxDelivery) {
 		s.get.tooLarge, s.get.tag, d.Unsent = len(m.Body()), d.Tag, true
 		return
 	}

@@ -36,6 +36,8 @@ type Options struct {
 	// VHost is where a client goes whose hello names none (the vhost parameter of a WebSocket's URL);
 	// empty: "/".
 	VHost string
+	// NoCompression declines the capability zstd.
+	NoCompression bool
 
 	Pauses *session.Pauses // counts why connections were paused; nil: nobody asks
 
@@ -68,24 +70,26 @@ type Session struct {
 	opt Options        // immutable
 
 	// Owned by the connection's reader.
-	state    state
-	settling bool         // acks or nacks may be collected in the channel
-	throttle bool         // this turn published during an alarm
-	streams  bool         // the client listed wire.CapStreams
-	release  bool         // likewise wire.CapRelease
-	streamID bool         // likewise wire.CapStreamID
-	conn     *broker.Conn // immutable from the welcome on
-	ch       *broker.Channel
-	lastSeq  uint64
-	subs     map[uint64]*broker.Consumer
-	pub      wire.Publish
-	args     broker.Publish
-	settle   wire.Settle
-	credit   wire.Credit
-	props    []byte // where the two maps of a publish are put together
-	get      getting
-	sendGet  func(*broker.Delivery, int)
-	frameBuf []byte // an answer
+	state      state
+	settling   bool         // acks or nacks may be collected in the channel
+	throttle   bool         // this turn published during an alarm
+	streams    bool         // the client listed wire.CapStreams
+	release    bool         // likewise wire.CapRelease
+	streamID   bool         // likewise wire.CapStreamID
+	compressed bool         // memory is reserved for wire.CapZstd
+	scram      *scramLogin  // nil unless the client's proof is due
+	conn       *broker.Conn // immutable from the welcome on
+	ch         *broker.Channel
+	lastSeq    uint64
+	subs       map[uint64]*broker.Consumer
+	pub        wire.Publish
+	args       broker.Publish
+	settle     wire.Settle
+	credit     wire.Credit
+	props      []byte // where the two maps of a publish are put together
+	get        getting
+	sendGet    func(*broker.Delivery, int)
+	frameBuf   []byte // an answer
 
 	// Guarded by the outbox.
 	upto      uint64 // every publish up to this one is confirmed or refused
@@ -95,9 +99,10 @@ type Session struct {
 	quiet     bool   // the connection is ending: no pings and flows any more
 
 	// Any goroutine.
-	peer    peer
-	permits permits
-	text    *escapers // nil without wire.CapUTF8; immutable from the welcome on
+	peer        peer
+	permits     permits
+	maxDelivery uint32    // the largest frame with a message from a queue; immutable from the welcome on
+	text        *escapers // nil without wire.CapUTF8; immutable from the welcome on
 }
 
 // escapers convert text for a client with wire.CapUTF8.
@@ -370,4 +375,7 @@ func (s *Session) overdue() {
 func (s *Session) OnDrained() { s.peer.OnDrained() }
 
 // OnClose gives everything back; see loop.Session.
-func (s *Session) OnClose(err error) { s.peer.OnClose(err) }
+func (s *Session) OnClose(err error) {
+	s.releaseCompression()
+	s.peer.OnClose(err)
+}

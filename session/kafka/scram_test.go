@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/firemq/firemq/internal/scramtest"
+	"github.com/firemq/firemq/internal/scram"
 )
 
 // loginSCRAM returns "ok", or what the client learns from a refusal. With version 0 of the handshake,
@@ -18,7 +18,7 @@ import (
 func (c *client) loginSCRAM(version int16, user, password string) string {
 	c.send(&kmsg.SASLHandshakeRequest{Version: version, Mechanism: "SCRAM-SHA-256"})
 	c.responses()
-	session, message := scramtest.Begin(sha256.New, user, password)
+	session, message := scram.Begin(sha256.New, user, password, "client-nonce")
 	var err error
 	for step, done := 1, false; !done && err == nil; step++ {
 		if version == 0 {

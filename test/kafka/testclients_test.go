@@ -17,7 +17,7 @@ import (
 
 	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
 	"github.com/firemq/firemq/internal/must"
-	"github.com/firemq/firemq/internal/scramtest"
+	ownscram "github.com/firemq/firemq/internal/scram"
 	"github.com/firemq/firemq/internal/seeded"
 )
 
@@ -25,14 +25,15 @@ import (
 // tests in this file show that those behave like a real client.
 
 func TestSCRAMClientMatchesFranzGo(t *testing.T) {
-	const challenge = "r=" + scramtest.Nonce + "server,s=c2FsdA==,i=4096"
-	user := scram.Auth{User: "a,b=ü", Pass: "pä,=ss", Nonce: must.Get(base64.StdEncoding.DecodeString(scramtest.Nonce))(t)}
+	const nonce = "Y2xpZW50LW5vbmNl"
+	const challenge = "r=" + nonce + "server,s=c2FsdA==,i=4096"
+	user := scram.Auth{User: "a,b=ü", Pass: "pä,=ss", Nonce: must.Get(base64.StdEncoding.DecodeString(nonce))(t)}
 	compare := func(mechanism sasl.Mechanism, h func() hash.Hash) {
 		theirs, wantFirst, err := mechanism.Authenticate(t.Context(), "")
 		must.Succeed(t, err)
 		_, wantFinal, err := theirs.Challenge([]byte(challenge))
 		must.Succeed(t, err)
-		ours, first := scramtest.Begin(h, user.User, user.Pass)
+		ours, first := ownscram.Begin(h, user.User, user.Pass, nonce)
 		_, final, err := ours.Respond([]byte(challenge))
 		must.Succeed(t, err)
 		if string(first) != string(wantFirst) || string(final) != string(wantFinal) {

@@ -38,10 +38,11 @@ type ConnInfo struct {
 	NamesAreLevels bool
 
 	// The negotiated settings, for display.
-	Mechanism  string // of the login
-	FrameMax   uint32 // 0: no limit
-	ChannelMax uint16
-	Heartbeat  uint16 // seconds; 0: none
+	Mechanism   string // of the login
+	Compression string // of the connection's traffic; empty: none
+	FrameMax    uint32 // 0: no limit
+	ChannelMax  uint16
+	Heartbeat   uint16 // seconds; 0: none
 	// Memory estimates the session's bytes, without the broker's part. ChannelsMemory estimates the
 	// bytes that its channels share once the first is open.
 	Memory, ChannelsMemory int

@@ -77,6 +77,7 @@ type command struct {
 	Properties properties     `json:"properties"`
 	Headers    map[string]any `json:"headers"`
 	Count      int            `json:"count"`
+	Stop       string         `json:"stop"`
 	Sub        string         `json:"sub"`
 	Prefetch   int            `json:"prefetch"`
 	NoAck      bool           `json:"no_ack"`
@@ -157,7 +158,7 @@ func (d *driver) do(ctx context.Context, c *command) (any, error) {
 		d.errors = nil
 		return object{"errors": append([]errorInfo{}, list...)}, nil
 	case "info":
-		return object{"name": "firemq-go", "version": fire.Version, "lang": "go", "features": []string{"reconnect", "streams", "contract"}}, nil
+		return object{"name": "firemq-go", "version": fire.Version, "lang": "go", "features": []string{"reconnect", "streams", "contract", "workers", "scram", "zstd"}}, nil
 	}
 	if d.client == nil {
 		return nil, fire.ErrClosed
@@ -208,6 +209,8 @@ func (d *driver) do(ctx context.Context, c *command) (any, error) {
 			d.subs[c.Sub] = subscription{s, c.NoAck}
 		}
 		return object{}, err
+	case "work":
+		return d.work(ctx, c)
 	case "next":
 		return d.next(ctx, c)
 	case "unsubscribe":

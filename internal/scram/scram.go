@@ -1,6 +1,6 @@
-// Package scramtest is the client side of SCRAM (RFC 5802) for package tests. It shares no code with
-// the broker, and a test in test/kafka compares its messages with those of franz-go.
-package scramtest
+// Package scram is the client side of SCRAM (RFC 5802), without channel binding and SASLprep. It
+// shares no code with the broker, and a test in test/kafka compares its messages with those of franz-go.
+package scram
 
 import (
 	"crypto/hmac"
@@ -15,15 +15,19 @@ import (
 	"strings"
 )
 
-// Nonce is the client's part of every nonce.
-const Nonce = "Y2xpZW50LW5vbmNl"
+// Fewer iterations would let a false server test passwords cheaply, and more would let it occupy the
+// client.
+const (
+	minIterations = 4096
+	maxIterations = 100_000
+)
 
 // header selects no channel binding and no authorization identity.
 const header = "n,,"
 
 var (
 	escapeName      = strings.NewReplacer("=", "=3D", ",", "=2C")
-	challengeFormat = regexp.MustCompile(`^r=(` + Nonce + `[^,]+),s=([^,]+),i=(\d+)$`)
+	challengeFormat = regexp.MustCompile(`^r=([^,]+),s=([^,]+),i=(\d+)$`)
 	encode          = base64.StdEncoding.EncodeToString
 )
 
@@ -31,13 +35,14 @@ var (
 type Client struct {
 	hash      func() hash.Hash
 	password  string
+	nonce     string
 	first     string // without the header
 	signature string // the server's final message, known after its challenge
 }
 
-// Begin starts a login and returns its first message.
-func Begin(h func() hash.Hash, user, password string) (*Client, []byte) {
-	c := &Client{hash: h, password: password, first: "n=" + escapeName.Replace(user) + ",r=" + Nonce}
+// Begin starts a login and returns its first message. nonce must be random and have no comma.
+func Begin(h func() hash.Hash, user, password, nonce string) (*Client, []byte) {
+	c := &Client{hash: h, password: password, nonce: nonce, first: "n=" + escapeName.Replace(user) + ",r=" + nonce}
 	return c, []byte(header + c.first)
 }
 
@@ -47,7 +52,7 @@ func (c *Client) Respond(message []byte) (done bool, response []byte, err error)
 		response, err = c.prove(string(message))
 		return false, response, err
 	}
-	if string(message) != c.signature {
+	if !hmac.Equal(message, []byte(c.signature)) {
 		return true, nil, fmt.Errorf("invalid server signature %q", message)
 	}
 	return true, nil, nil
@@ -55,7 +60,7 @@ func (c *Client) Respond(message []byte) (done bool, response []byte, err error)
 
 func (c *Client) prove(challenge string) ([]byte, error) {
 	fields := challengeFormat.FindStringSubmatch(challenge)
-	if fields == nil {
+	if fields == nil || fields[1] == c.nonce || !strings.HasPrefix(fields[1], c.nonce) {
 		return nil, fmt.Errorf("invalid challenge %q", challenge)
 	}
 	salt, saltErr := base64.StdEncoding.DecodeString(fields[2])
@@ -63,8 +68,8 @@ func (c *Client) prove(challenge string) ([]byte, error) {
 	if err := errors.Join(saltErr, countErr); err != nil {
 		return nil, err
 	}
-	if iterations < 4096 {
-		return nil, fmt.Errorf("the challenge %q has fewer iterations than RFC 7677 asks for", challenge)
+	if iterations < minIterations || iterations > maxIterations {
+		return nil, fmt.Errorf("the challenge must have %d to %d iterations", minIterations, maxIterations)
 	}
 	salted, err := pbkdf2.Key(c.hash, c.password, salt, iterations, c.hash().Size())
 	if err != nil {
