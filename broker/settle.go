@@ -293,6 +293,9 @@ func (ch *Channel) conclude(t *turn, s *slot, verb Verb, requeue bool) {
 	case verb == verbRelease, verb == verbClose && !ch.closeCounts(s):
 		q.reclaim(s.Consumer, &s.Entry)
 	case requeue:
+		if verb == verbClose {
+			suspectOversized(t, q, ch.conn, &s.Entry)
+		}
 		q.requeue(t, s.Consumer, &s.Entry, verb)
 	default:
 		q.sm.Ack(s.Consumer.state(), &s.Entry)

@@ -240,6 +240,7 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 		d.find(api.Finding{Severity: severity, Code: code, Kind: "queue", VHost: v.VHost, Name: v.Name, Summary: summary, Cause: cause, Action: action})
 	}
 	reportQueueFaults(q.Faults(), v, found)
+	obstructed := d.oversized(q, v)
 	if v.Stream != nil { // a stream keeps its messages, and drops the oldest, by design
 		d.streamTime(q, found)
 		d.streamLimits(q, v, found)
@@ -276,6 +277,9 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 		found(api.Warning, "queue-paused", "The queue is paused and delivers no messages.",
 			fmt.Sprintf("It has %s. Expiry and length limits still apply.", count(v.Ready, "ready message", "ready messages")),
 			fmt.Sprintf(`When its consumers can continue, run "%s".`, ctlCommand("resume-queue", v.VHost, v.Name)))
+		return
+	}
+	if obstructed { // likewise
 		return
 	}
 	by, window := d.s.sampler.Change(q, v, monotonic.MillisAt(d.now))

@@ -118,7 +118,7 @@ func (ch *channel) Deliver(d *broker.Delivery) {
 	m := d.Msg
 	out := ch.s.out
 	exchange, key, props, body := m.Exchange(), m.Key(), m.Props(), m.Body()
-	if m.Encoding != message.AMQP || len(body) >= driver.ByReference || d.HasCounts() {
+	if m.Encoding != message.AMQP || len(body) >= driver.ByReference || d.HasCounts() || amqp.HeaderLen(len(props)) > amqp.MinFrameMax {
 		out.Put(amqp.AppendDeliver(out.Tail(amqp.DeliverLen(d.Consumer.Prefix, exchange, key)),
 			d.Consumer.Prefix, d.Tag, d.Redelivered, exchange, key))
 		ch.sendContent(m, d)
@@ -137,6 +137,10 @@ func (ch *channel) sendContent(m *message.Message, d *broker.Delivery) {
 	props, body := m.Props(), m.Body()
 	if m.Encoding != message.AMQP || d.HasCounts() {
 		props = ch.convert(m, d)
+	}
+	// A content header cannot be split. It is sent anyway, because many clients accept it.
+	if size := amqp.HeaderLen(len(props)); size > int(frameMax) && d != nil {
+		d.Excess = &broker.Excess{Limit: "frame_max", Size: size, Max: int(frameMax)}
 	}
 	if len(body) < driver.ByReference {
 		b := out.Tail(amqp.HeaderLen(len(props)) + amqp.BodyLen(len(body), frameMax))

@@ -47,6 +47,7 @@ func (s *session) Deliver(d *broker.Delivery) {
 	}
 	o := outgoing{link: l, parts: [...][]byte{head, body, m.Footer}, buf: d.Msg.Buf(), tag: d.Tag}
 	if size := o.size(); uint64(size) > l.maxSize {
+		d.Excess = &broker.Excess{Limit: "max-message-size", Size: size, Max: int(l.maxSize)}
 		l.detachLater(faultf(messageSizeExceeded, "message size (%d bytes) exceeds the link's max-message-size (%d bytes)", size, l.maxSize))
 	}
 	if l.ended { // closing the link requeues the message

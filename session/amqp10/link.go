@@ -177,7 +177,7 @@ func (s *session) closeLink(l link) {
 		unsent := out.unsent
 		s.c.d.Unlock()
 		for _, tag := range unsent {
-			mustSettle(s.ch.Nack(tag, false, true))
+			mustSettle(s.ch.Release(tag, false))
 		}
 	}
 	l.release()

@@ -149,7 +149,7 @@ func misfit(size int, limit uint32) fault {
 }
 
 // dropSubscription ends a subscription that met a message too large for a frame: the message stays in
-// its queue for a consumer over AMQP. Reader's goroutine.
+// its queue for another consumer. Reader's goroutine.
 func (s *Session) dropSubscription(c *broker.Consumer, tag uint64, size int) {
 	if s.state != open {
 		return

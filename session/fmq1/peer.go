@@ -89,7 +89,7 @@ func (k *sink) Deliver(d *broker.Delivery) {
 	room := wire.Overhead + len(h.Exchange) + len(h.Key) + len(props) + len(headers)
 	if size := len(m.Body()); room+size > int(s.maxDelivery) {
 		c, tag := d.Consumer, d.Tag
-		d.Unsent = true
+		s.withhold(d, room+size)
 		s.peer.After(func() { s.dropSubscription(c, tag, size) })
 		return
 	}
@@ -99,6 +99,12 @@ func (k *sink) Deliver(d *broker.Delivery) {
 	b := s.begin(room, m, wire.OpDeliver)
 	start := len(b) - wire.PrefixSize
 	s.finish(h.AppendTo(b), start, m)
+}
+
+// withhold tells the broker that a delivery's frame of size bytes is too large for the client.
+func (s *Session) withhold(d *broker.Delivery, size int) {
+	d.Unsent = true
+	d.Excess = &broker.Excess{Limit: "frame limit", Size: size, Max: int(s.maxDelivery)}
 }
 
 // begin starts a frame of op in a block with room for header bytes and, when it is copied, m's body.
@@ -163,7 +169,8 @@ func (s *Session) stageGet(d *broker.Delivery, remaining int) {
 	// Overhead has room for a cursor (51 bytes at most), so every message that fits a get fits a peek.
 	room := wire.Overhead + len(h.Exchange) + len(h.Key) + len(props) + len(headers)
 	if room+len(m.Body()) > int(s.maxDelivery) {
-		s.get.tooLarge, s.get.tag, d.Unsent = len(m.Body()), d.Tag, true
+		s.get.tooLarge, s.get.tag = len(m.Body()), d.Tag
+		s.withhold(d, room+len(m.Body()))
 		return
 	}
 	b := s.begin(room, m, wire.OpGetOK)

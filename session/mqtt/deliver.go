@@ -32,6 +32,9 @@ func (s *client) Deliver(d *broker.Delivery) {
 	}
 	needsReader := size > s.maxPacket || p.QoS == 2 && state.persistent || state.needsCheck(sharedQueue, p.Topic)
 	if needsReader || s.Withheld() || p.QoS > 0 && state.flights.sent >= s.window {
+		if size > s.maxPacket {
+			d.Excess = &broker.Excess{Limit: "Maximum Packet Size", Size: size, Max: s.maxPacket, Skipped: true}
+		}
 		d.Msg.Retain(1)
 		later := &wire.Publish{
 			QoS: p.QoS, Retain: p.Retain, Duplicate: p.Duplicate,

@@ -1,0 +1,80 @@
+package broker
+
+import (
+	"github.com/firemq/firemq/broker/internal/queuestate"
+	"github.com/firemq/firemq/broker/queue"
+)
+
+// A message that is too large for a consumer returns to its queue, and then ends the next consumer
+// too. The broker cannot know whether another client will take it, so it keeps and reports it.
+
+type (
+	// Excess describes a delivery that exceeds a limit of its client.
+	Excess = queuestate.Excess
+	// Oversized is a message that was too large for a consumer.
+	Oversized = queuestate.Oversized
+)
+
+const (
+	// suspectSize is the smallest body that is suspected of exceeding a limit which only the client
+	// knows, such as that of RabbitMQ's Java client or of a WebSocket library.
+	suspectSize = 1 << 20
+	// oversizedShownMillis is how long a message is reported whose effect cannot be checked.
+	oversizedShownMillis = 3600_000
+)
+
+// OversizedIn returns the message that obstructs a queue, or nil. A message of a stream and a skipped
+// one are returned for an hour.
+func OversizedIn(q *Queue) *Oversized {
+	o := q.oversized.Latest()
+	if o == nil {
+		return nil
+	}
+	current := q.b.Now()-o.At < oversizedShownMillis
+	if !o.Skipped && !q.IsStream() {
+		q.mu.Lock()
+		current = !q.deleted && o.Obstructs(&q.sm)
+		q.mu.Unlock()
+	}
+	if !current {
+		return nil
+	}
+	return o
+}
+
+// takeOversized moves the session's report out of a delivery, which is reused.
+func takeOversized(d *Delivery, e *queue.Entry) *Oversized {
+	o := &Oversized{Excess: *d.Excess, Seq: e.Seq}
+	if d.HasOffset {
+		o.Seq = d.Offset
+	}
+	d.Excess = nil
+	return o
+}
+
+// suspectOversized is called for a delivery whose channel has closed. The second such end of a large
+// message's delivery is the only sign of a limit that the protocol cannot state.
+func suspectOversized(t *turn, q *Queue, c *Conn, e *queue.Entry) {
+	if e.Size >= suspectSize && e.Redelivered {
+		reportOversized(t, q, c, &Oversized{Excess: Excess{Size: int(e.Size)}, Seq: e.Seq})
+	}
+}
+
+// reportOversized records and logs a message. The Peer must not be locked.
+func reportOversized(t *turn, q *Queue, c *Conn, o *Oversized) {
+	position, fix := "seq", "raise the client's limit, or use firemq ctl move --sequence to put the message in another queue"
+	if q.role == roleCursor {
+		q = q.cursor.source
+		position, fix = "offset", "raise the client's limit, or start the consumer at the next offset"
+	}
+	o.Protocol, o.Connection, o.User, o.At = c.info.Protocol, c.info.Name, c.User(), t.now
+	if !q.oversized.Record(*o, t.mono) || o.Skipped { // the session logs each skipped message
+		return
+	}
+	details := []any{"queue", q.name, "vhost", q.vhost, position, o.Seq, "size", o.Size, "protocol", o.Protocol, "peer", o.Connection, "user", o.User}
+	if o.Limit == "" {
+		q.b.log.Warn("message may be too large for its consumers, which disconnect while they have it; "+fix, details...)
+		return
+	}
+	q.b.log.Warn("message is too large for a consumer; "+fix, append(details, "limit", o.Limit, "max", o.Max)...)
+}

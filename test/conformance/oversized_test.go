@@ -1,0 +1,194 @@
+package conformance
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/Azure/go-amqp"
+	"github.com/eclipse/paho.golang/paho"
+	amqp091 "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/frames/fmq1"
+	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/test/internal/brokertest"
+)
+
+const largeBody = 2 << 20
+
+// limitedBroker has a frame limit below largeBody, and a channel for publishing.
+type limitedBroker struct {
+	*brokertest.Broker
+	ch *amqp091.Channel
+}
+
+func startLimited(t *testing.T) limitedBroker {
+	b := brokertest.Start(t, brokertest.Options{Listeners: []string{"mqtt", "stomp"}, Flags: []string{"--max-frame", "1MiB"}})
+	conn := must.Get(amqp091.Dial(b.AMQPURL))(t)
+	t.Cleanup(func() { conn.Close() })
+	ch := must.Get(conn.Channel())(t)
+	must.Succeed(t, ch.Confirm(false))
+	return limitedBroker{b, ch}
+}
+
+// fill publishes a message with a large body and large headers, and then a small one.
+func (b limitedBroker) fill(t *testing.T, exchange, key string) {
+	for _, m := range []amqp091.Publishing{
+		{Body: make([]byte, largeBody), Headers: amqp091.Table{"trace": strings.Repeat("x", 10_000)}},
+		{Body: []byte("small")},
+	} {
+		m.DeliveryMode = amqp091.Persistent
+		if !must.Get(b.ch.PublishWithDeferredConfirm(exchange, key, false, false, m))(t).Wait() {
+			t.Fatal("the publish was refused")
+		}
+	}
+}
+
+func (b limitedBroker) awaitIdle(t *testing.T, queue string, ready int) {
+	t.Helper()
+	must.Eventually(t, fmt.Sprint(ready, " ready messages and no consumer"), func() bool {
+		q := must.Get(b.ch.QueueDeclarePassive(queue, true, false, false, false, nil))(t)
+		return q.Messages == ready && q.Consumers == 0
+	})
+}
+
+// finding returns the zero value if the queue has no message that is too large.
+func (b limitedBroker) finding(t *testing.T, queue string) api.Finding {
+	var report api.Report
+	b.API.Get(t, "/api/health/report?patience=0", &report)
+	for _, f := range report.Findings {
+		if f.Code == "message-too-large" && strings.HasPrefix(f.Name, queue) {
+			return f
+		}
+	}
+	return api.Finding{}
+}
+
+// exchangeUntil sends a request, and disconnects when the response has the text.
+func exchangeUntil(t *testing.T, address string, request []byte, text string) {
+	conn := must.Get(net.Dial("tcp", address))(t)
+	defer conn.Close()
+	conn.SetDeadline(time.Now().Add(time.Minute))
+	must.Get(conn.Write(request))(t)
+	for got := new(strings.Builder); !strings.Contains(got.String(), text); {
+		must.Get(io.CopyN(got, conn, 1))(t)
+	}
+}
+
+// askWithoutMaxDelivery acts like the SDKs of release 0.2.
+func (b limitedBroker) askWithoutMaxDelivery(t *testing.T, op fmq1.Op, m fmq1.Header) {
+	hello := fmq1.Append([]byte(fmq1.Preface), fmq1.OpHello, &fmq1.Hello{Ver: 1, Auth: fmq1.Auth{User: "guest", Pass: "guest"}})
+	exchangeUntil(t, b.Addr("fire"), fmq1.Append(hello, op, m), "does not fit")
+}
+
+func (b limitedBroker) receiveOverAMQP10(t *testing.T, queue string, mode amqp.SenderSettleMode) {
+	conn := must.Get(amqp.Dial(t.Context(), b.AMQPURL, nil))(t)
+	defer conn.Close()
+	session := must.Get(conn.NewSession(t.Context(), nil))(t)
+	options := &amqp.ReceiverOptions{MaxMessageSize: 1000, Credit: 10, RequestedSenderSettleMode: &mode}
+	_, err := must.Get(session.NewReceiver(t.Context(), "/queues/"+queue, options))(t).Receive(t.Context(), nil)
+	if err == nil || !strings.Contains(err.Error(), "message-size-exceeded") {
+		t.Fatal("receive:", err)
+	}
+}
+
+func TestOversizedMessageIsKeptAndReported(t *testing.T) {
+	t.Parallel()
+	b := startLimited(t)
+	for _, c := range []struct {
+		queue, cause  string
+		deliveryLimit int
+		attempt       func(t *testing.T, queue string)
+	}{
+		{"fmq1-subscribe", "frame limit of FMQ1", 0, func(t *testing.T, queue string) {
+			b.askWithoutMaxDelivery(t, fmq1.OpSubscribe, &fmq1.Subscribe{RID: 1, Queue: queue, Credit: 1})
+		}},
+		{"fmq1-get", "frame limit of FMQ1", 0, func(t *testing.T, queue string) {
+			b.askWithoutMaxDelivery(t, fmq1.OpGet, &fmq1.Get{RID: 1, Queue: queue, NoAck: true})
+		}},
+		{"amqp10-unsettled", "max-message-size of AMQP 1-0", 0, func(t *testing.T, queue string) {
+			b.receiveOverAMQP10(t, queue, amqp.SenderSettleModeUnsettled)
+		}},
+		{"amqp10-settled", "max-message-size of AMQP 1-0", 0, func(t *testing.T, queue string) {
+			b.receiveOverAMQP10(t, queue, amqp.SenderSettleModeSettled)
+		}},
+		{"amqp091-headers", "frame_max of AMQP 0-9-1", 0, func(t *testing.T, queue string) {
+			conn := must.Get(amqp091.DialConfig(b.AMQPURL, amqp091.Config{FrameSize: 8192}))(t)
+			defer conn.Close()
+			ch := must.Get(conn.Channel())(t)
+			must.Succeed(t, ch.Qos(1, 0, false))
+			if deliveries, err := ch.Consume(queue, "", false, false, false, false, nil); err == nil { // or the frame has closed the connection
+				<-deliveries
+			}
+		}},
+		{"stomp-unstated", "close of a channel or connection", 20, func(t *testing.T, queue string) {
+			request := "CONNECT\naccept-version:1.2\nlogin:guest\npasscode:guest\nhost:/\n\n\x00" +
+				"SUBSCRIBE\nid:1\nack:client\ndestination:/amq/queue/" + queue + "\n\n\x00"
+			exchangeUntil(t, b.Addr("stomp"), []byte(request), "MESSAGE")
+		}},
+	} {
+		t.Run(c.queue, func(t *testing.T) {
+			args := amqp091.Table{"x-queue-type": "quorum", "x-delivery-limit": c.deliveryLimit}
+			must.Get(b.ch.QueueDeclare(c.queue, true, false, false, false, args))(t)
+			b.fill(t, "", c.queue)
+			for range 3 {
+				c.attempt(t, c.queue)
+				b.awaitIdle(t, c.queue, 2)
+			}
+			b.AwaitLog(t, `too large for .*ctl move.* queue=`+c.queue+` .*seq=1 `)
+			f := b.finding(t, c.queue)
+			if !strings.Contains(f.Cause, "sequence number 1 ") || !strings.Contains(f.Cause, c.cause) {
+				t.Fatalf("the finding is %+v", f)
+			}
+			for _, command := range regexp.MustCompile(`"firemq ([^"]+)"`).FindAllStringSubmatch(f.Action, -1) {
+				t.Log(brokertest.Run(t, "", nil, append(strings.Fields(command[1]), "--url", b.API.URL)...))
+			}
+			b.awaitIdle(t, c.queue, 1)
+			if d, _, err := b.ch.Get("too-large", true); len(d.Body) != largeBody {
+				t.Errorf("the finding's commands moved %d bytes, error %v", len(d.Body), err)
+			}
+			if f := b.finding(t, c.queue); f.Code != "" {
+				t.Errorf("after the move, the finding is %+v", f)
+			}
+		})
+	}
+}
+
+func TestOversizedStreamMessageIsReportedByOffset(t *testing.T) {
+	t.Parallel()
+	b := startLimited(t)
+	must.Get(b.ch.QueueDeclare("s", true, false, false, false, amqp091.Table{"x-queue-type": "stream"}))(t)
+	b.fill(t, "", "s")
+	b.askWithoutMaxDelivery(t, fmq1.OpSubscribe, &fmq1.Subscribe{RID: 1, Queue: "s", Credit: 1, Args: fmq1.Map("\x81\xafx-stream-offset\xa5first")})
+	b.AwaitLog(t, `too large for .* queue=s .*offset=0 `)
+	if f := b.finding(t, "s"); !strings.Contains(f.Cause, "at offset 0 ") || !strings.Contains(f.Action, "at offset 1.") {
+		t.Errorf("the finding is %+v", f)
+	}
+}
+
+func TestOversizedMQTTMessageIsReportedAndDeadLettered(t *testing.T) {
+	t.Parallel()
+	b := startLimited(t)
+	must.Get(b.ch.QueueDeclare("too-large", true, false, false, false, nil))(t)
+	b.API.Call(t, "PUT", "/api/policies/%2F/keep", map[string]any{
+		"pattern": "^mqtt-", "definition": map[string]any{"dead-letter-exchange": "", "dead-letter-routing-key": "too-large"},
+	})
+	c := paho.NewClient(paho.ClientConfig{Conn: must.Get(net.Dial("tcp", b.Addr("mqtt")))(t), PacketTimeout: suiteLimit})
+	must.Get(c.Connect(t.Context(), &paho.Connect{
+		ClientID: "device", Username: "guest", UsernameFlag: true, Password: []byte("guest"), PasswordFlag: true,
+		Properties: &paho.ConnectProperties{MaximumPacketSize: new(uint32(1000))},
+	}))(t)
+	defer c.Disconnect(&paho.Disconnect{})
+	must.Get(c.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: "firmware", QoS: 1}}}))(t)
+	b.fill(t, "amq.topic", "firmware")
+	b.awaitIdle(t, "too-large", 1)
+	b.AwaitLog(t, `maximum packet size.* topic=firmware .*dead-letter`)
+	if f := b.finding(t, "mqtt-"); !strings.Contains(f.Cause, "Maximum Packet Size") || !strings.Contains(f.Action, "dead-letter") {
+		t.Errorf("the finding is %+v", f)
+	}
+}
