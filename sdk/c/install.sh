@@ -1,6 +1,7 @@
 #!/bin/sh
 # Builds the C SDK and installs it under PREFIX. DESTDIR stages the files for a package.
 # FIREMQ_BUILD_DIR names a directory with libraries that Cargo has built already.
+# FIREMQ_ZSTD=0 compiles the library without compression.
 set -eu
 prefix=${1:?usage: sdk/c/install.sh PREFIX}
 source=$(cd "$(dirname "$0")" && pwd)
@@ -10,7 +11,12 @@ build=${FIREMQ_BUILD_DIR:-}
 if [ -z "$build" ]; then
 	target=${CARGO_TARGET_DIR:-$source/../rust/target}
 	echo "Compiling the C SDK with Cargo. The first build takes several minutes." >&2
-	cargo build --quiet --release --locked --manifest-path "$source/Cargo.toml" --target-dir "$target"
+	features=default
+	if [ "${FIREMQ_ZSTD:-}" = 0 ]; then
+		features=
+	fi
+	cargo build --quiet --release --locked --manifest-path "$source/Cargo.toml" --target-dir "$target" \
+		--no-default-features --features "$features"
 	build=$target/release
 fi
 

@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 use crate::error::Error;
 use crate::link::{self, End};
 use crate::message::{Message, PublishOptions};
-use crate::options::{ConnectOptions, DeleteOptions, ExchangeOptions, QueueOptions, SubscribeOptions};
+use crate::options::{Auth, ConnectOptions, DeleteOptions, ExchangeOptions, QueueOptions, SubscribeOptions};
 use crate::publish::{self, Publisher};
 use crate::state::{Reply, Request, Shared, Sub};
 use crate::stream::StreamOptions;
@@ -269,8 +269,13 @@ impl Client {
     /// Replaces the access token or password with another one of the same user. Reconnections use the new secret,
     /// even if the client is disconnected now. If the broker refuses it (403 or 530), the client keeps the previous
     /// one.
+    ///
+    /// With SCRAM the password is not sent. It applies from the next login, which also verifies it.
     pub async fn update_secret(&self, secret: &str) -> Result<(), Error> {
         let previous = self.shared().lock().secret.replace(secret.into());
+        if self.shared().options.auth != Auth::Plain {
+            return self.shared().lock().usable();
+        }
         let result = self.request(&[], Request::UpdateSecret(secret.into())).await.map(drop);
         let mut state = self.shared().lock();
         if matches!(result, Err(Error::Server { code: 403 | 530, .. })) && state.secret.as_deref() == Some(secret) {

@@ -52,8 +52,8 @@ pub use client::{Client, Queue};
 pub use error::Error;
 pub use message::{Message, Properties, PublishOptions};
 pub use options::{
-    ConnectOptions, DeleteOptions, Event, EventHandler, ExchangeOptions, QueueOptions, Reconnect, SubscribeOptions,
-    Transport,
+    Auth, Compression, ConnectOptions, DeleteOptions, Event, EventHandler, ExchangeOptions, QueueOptions, Reconnect,
+    SubscribeOptions, Transport,
 };
 pub use publish::{Confirm, Publisher};
 pub use stream::{Offset, StreamOptions};

@@ -204,7 +204,7 @@ async fn attempts(sh: &Arc<Shared>, r: &Reconnect, delay: &mut Duration) -> Opti
             failed += 1;
             st.lost = Some(e.clone());
             st.pause(sh, false);
-            if matches!(e, Error::Server { code: 403 | 530, .. }) && e.to_string() != refusal {
+            if matches!(e, Error::Server { code: 403 | 530 | 540, .. }) && e.to_string() != refusal {
                 refusal = e.to_string();
                 st.events.push(Event::Error(e.clone()));
             }

@@ -9,6 +9,9 @@ use tokio_rustls::rustls;
 use crate::error::Error;
 use crate::value::Map;
 
+mod parameters;
+pub use parameters::{Auth, Compression};
+
 /// How frames travel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Transport {
@@ -90,6 +93,10 @@ pub struct ConnectOptions {
     pub user: String,
     /// The password.
     pub password: String,
+    /// The login mechanism.
+    pub auth: Auth,
+    /// The compression of the connection; none by default.
+    pub compression: Compression,
     /// The virtual host.
     pub vhost: String,
     /// The interval to ask for, in whole seconds, 30 by default; zero is none. The broker may choose a shorter one. A
@@ -122,6 +129,8 @@ impl fmt::Debug for ConnectOptions {
             .field("fallbacks", &self.fallbacks)
             .field("path", &self.path)
             .field("user", &self.user)
+            .field("auth", &self.auth)
+            .field("compression", &self.compression)
             .field("vhost", &self.vhost)
             .field("heartbeat", &self.heartbeat)
             .field("name", &self.name)
@@ -177,6 +186,8 @@ impl ConnectOptions {
     /// written `%2F` or left out. Errors are [`Error::Invalid`] and never contain the password.
     ///
     /// The host may be a list, as in `fire://a,b:5683,c/vhost`. Hosts after the first become `fallbacks`.
+    ///
+    /// The parameters [`auth`](Auth) and [`compression`](Compression) apply to every scheme.
     pub fn from_url(url: &str) -> Result<ConnectOptions, Error> {
         let Some((scheme, rest)) = url.split_once("://") else {
             return invalid("the URL must start with fire:// or fires://, ws:// or wss://");
@@ -217,6 +228,8 @@ impl ConnectOptions {
             path: String::new(),
             user: or(decode(user, "user")?, "guest"),
             password: or(decode(password, "password")?, "guest"),
+            auth: Auth::Plain,
+            compression: Compression::None,
             vhost: String::new(),
             heartbeat: Duration::from_secs(30),
             name: "firemq-rust".into(),
@@ -230,18 +243,11 @@ impl ConnectOptions {
         if transport.is_web_socket() {
             o.path = if path.is_empty() || path == "/" { "/fire".into() } else { path.into() };
             decode(path, "path")?;
-            if let Some(query) = query {
-                match query.split_once('=') {
-                    Some(("vhost", vhost)) if !vhost.contains('&') => {
-                        o.vhost = decode(&vhost.replace('+', " "), "vhost")?
-                    }
-                    _ => return invalid(format!("the query of a {scheme}:// URL must be a single vhost=name")),
-                }
-            }
-        } else if query.is_some() {
-            return invalid(format!("a {scheme}:// URL must not have a query: the vhost is its path"));
         } else {
             o.vhost = decode(path.strip_prefix('/').unwrap_or(path), "vhost")?;
+        }
+        if let Some(query) = query {
+            o.apply_query(query)?;
         }
         o.vhost = or(o.vhost, "/");
         Ok(o)
@@ -445,6 +451,10 @@ mod tests {
             "fire://h/a b",
             "ws://h/fire?x=1",
             "ws://h/fire?vhost=a&b=c",
+            "fire://h?vhost=a",
+            "ws://h?vhost=a&vhost=b",
+            "fire://h?auth=secret",
+            "fire://u:1?secret@h",
             "fire://[::1",
         ] {
             match ConnectOptions::from_url(url) {

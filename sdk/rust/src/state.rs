@@ -773,6 +773,7 @@ impl State {
     pub(crate) fn start(&mut self, sh: &Shared, c: &Connection) {
         self.link =
             Some(Link { max_frame: c.max_frame, has_streams: c.has_streams, since: Instant::now(), useful: false });
+        self.events.extend(c.warning.clone().map(Event::Error));
         self.conn_id.clone_from(&c.id);
         self.server.clone_from(&c.server);
         self.lost = None;

@@ -23,14 +23,18 @@ use tokio_tungstenite::tungstenite::{self, protocol::WebSocketConfig};
 use tokio_tungstenite::WebSocketStream;
 
 use crate::error::Error;
-use crate::options::ConnectOptions;
-use crate::value::{Map, Value};
-use crate::wire::{self, op, Encoder, Frame, Header};
+use crate::options::{Compression, ConnectOptions};
+use crate::wire::{self, op, Encoder, Frame, MAX_DELIVERY};
+
+mod login;
+mod scram;
+#[cfg(feature = "zstd")]
+mod zstd;
 
 /// What one read asks the system for.
 const READ_BUFFER: usize = 64 << 10;
-/// A WebSocket message is not larger: no broker may be told to send larger frames.
-const MAX_MESSAGE: usize = 513 << 20;
+const ZSTD_MISSING: &str = "cannot use zstd compression: this build of the client omits it; rebuild it with the Cargo \
+    feature \"zstd\" (the C library: without FIREMQ_ZSTD=0), or turn compression off";
 
 trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
@@ -47,6 +51,8 @@ pub(crate) struct Connection {
     pub(crate) max_frame: usize,
     pub(crate) has_streams: bool,
     pub(crate) heartbeat: Duration,
+    /// Reported to the application when the connection starts.
+    pub(crate) warning: Option<Error>,
 }
 
 /// Gives received frames.
@@ -54,6 +60,8 @@ pub(crate) struct Reader {
     source: Source,
     /// The largest frame.
     limit: usize,
+    #[cfg(feature = "zstd")]
+    zstd: Option<zstd::Decompressor>,
 }
 
 enum Source {
@@ -66,6 +74,9 @@ pub(crate) struct Writer {
     sink: Destination,
     buf: Vec<u8>,
     sent: usize,
+    /// Takes the frames instead of `buf`, and refills `buf` outside the state's lock.
+    #[cfg(feature = "zstd")]
+    zstd: Option<zstd::Compressor>,
 }
 
 enum Destination {
@@ -85,10 +96,9 @@ fn of_web_socket(e: tungstenite::Error) -> Error {
     }
 }
 
-impl Reader {
-    /// The next frame of those that came; none: fill has to bring more.
-    pub(crate) fn next(&mut self) -> Result<Option<Frame>, Error> {
-        match &mut self.source {
+impl Source {
+    fn next(&mut self, limit: usize) -> Result<Option<Frame>, Error> {
+        match self {
             Source::Stream { buf, .. } => {
                 if buf.starts_with(b"AMQP") {
                     // 0-9-1 4.2.2: the answer to a wrong header
@@ -96,10 +106,21 @@ impl Reader {
                         "this is a port for AMQP 0-9-1; the FireMQ protocol has its own, 5673 by default",
                     ));
                 }
-                wire::next_frame(buf, self.limit)
+                wire::next_frame(buf, limit)
             }
-            Source::WebSocket { next, .. } => next.take().map(|b| wire::frame(b, self.limit)).transpose(),
+            Source::WebSocket { next, .. } => next.take().map(|b| wire::frame(b, limit)).transpose(),
         }
+    }
+}
+
+impl Reader {
+    /// The next frame of those that came; none: fill has to bring more.
+    pub(crate) fn next(&mut self) -> Result<Option<Frame>, Error> {
+        #[cfg(feature = "zstd")]
+        if let Some(zstd) = &mut self.zstd {
+            return zstd.next(self.limit, || self.source.next(self.limit));
+        }
+        self.source.next(self.limit)
     }
 
     /// Waits for more to come. It may be given up and called again.
@@ -148,10 +169,13 @@ impl Writer {
         debug_assert!(self.is_idle(), "BUG: bytes are overtaken");
         self.sent = 0;
         self.buf.clear();
-        if self.buf.capacity() > 2 * crate::state::MAX_STAGED {
-            self.buf = Vec::new();
+        let buf = &mut self.buf;
+        #[cfg(feature = "zstd")]
+        let buf = self.zstd.as_mut().map_or(buf, zstd::Compressor::rewind);
+        if buf.capacity() > 2 * crate::state::MAX_STAGED {
+            *buf = Vec::new();
         }
-        std::mem::swap(&mut self.buf, staged);
+        std::mem::swap(buf, staged);
     }
 
     /// Everything that was taken is sent.
@@ -161,6 +185,21 @@ impl Writer {
 
     /// Sends what was taken.
     pub(crate) async fn send(&mut self) -> Result<(), Error> {
+        self.send_buffer().await?;
+        #[cfg(feature = "zstd")]
+        while let Some(zstd) = &mut self.zstd {
+            self.sent = 0;
+            self.buf.clear();
+            zstd.next_batch(&mut self.buf)?;
+            if self.buf.is_empty() {
+                break;
+            }
+            self.send_buffer().await?;
+        }
+        Ok(())
+    }
+
+    async fn send_buffer(&mut self) -> Result<(), Error> {
         match &mut self.sink {
             Destination::Stream(io) => {
                 while self.sent < self.buf.len() {
@@ -206,6 +245,9 @@ impl Writer {
 
 /// Connects and logs in. Tries each node once, beginning at `next`, which counts the nodes tried.
 pub(crate) async fn open(o: &ConnectOptions, next: &AtomicUsize) -> Result<Connection, Error> {
+    if o.compression == Compression::Zstd && !cfg!(feature = "zstd") {
+        return Err(Error::Invalid(ZSTD_MISSING.into()));
+    }
     let nodes = 1 + o.fallbacks.len();
     let share = o.timeout / nodes as u32;
     let mut left = nodes;
@@ -238,7 +280,7 @@ async fn connect(o: &ConnectOptions, host: &str, port: u16) -> Result<Connection
         let scheme = if o.transport.is_tls() { "wss" } else { "ws" };
         let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
         // The limit of a frame is checked with each; it is not known before welcome.
-        let config = WebSocketConfig::default().max_message_size(Some(MAX_MESSAGE)).max_frame_size(Some(MAX_MESSAGE));
+        let config = WebSocketConfig::default().max_message_size(Some(MAX_DELIVERY)).max_frame_size(Some(MAX_DELIVERY));
         let url = format!("{scheme}://{host}:{port}{}", o.path);
         let (ws, _) =
             tokio_tungstenite::client_async_with_config(url, io, Some(config)).await.map_err(of_web_socket)?;
@@ -250,65 +292,31 @@ async fn connect(o: &ConnectOptions, host: &str, port: u16) -> Result<Connection
         (Source::Stream { io: read, buf: BytesMut::with_capacity(READ_BUFFER) }, Destination::Stream(write))
     };
     let mut c = Connection {
-        reader: Reader { source, limit: wire::MAX_BEFORE_WELCOME },
-        writer: Writer { sink, buf: Vec::new(), sent: 0 },
+        reader: Reader {
+            source,
+            limit: wire::MAX_BEFORE_WELCOME,
+            #[cfg(feature = "zstd")]
+            zstd: None,
+        },
+        writer: Writer {
+            sink,
+            buf: Vec::new(),
+            sent: 0,
+            #[cfg(feature = "zstd")]
+            zstd: None,
+        },
         id: String::new(),
         server: String::new(),
         max_frame: 0,
         has_streams: false,
         heartbeat: Duration::ZERO,
+        warning: None,
     };
     c.log_in(o).await?;
     Ok(c)
 }
 
 impl Connection {
-    async fn log_in(&mut self, o: &ConnectOptions) -> Result<(), Error> {
-        let text = |pairs: &[(&str, &str)]| -> Result<Vec<u8>, Error> {
-            let map: Map = pairs.iter().map(|(k, v)| ((*k).to_owned(), Value::from(*v))).collect();
-            wire::encode_map(&map)
-        };
-        let mut hello = Vec::new();
-        Encoder::new(&mut hello, op::HELLO)
-            .uint("ver", wire::VERSION)
-            .str("vhost", &o.vhost)
-            .raw("auth", &text(&[("mech", "plain"), ("user", &o.user), ("pass", &o.password)])?)
-            .uint("heartbeat", o.heartbeat.as_secs())
-            .raw("client", &text(&[("name", &o.name), ("version", env!("CARGO_PKG_VERSION")), ("lang", "rust")])?)
-            .raw("caps", &wire::encode_texts(wire::CAPABILITIES))
-            .end(&[]);
-        if hello.len() > 4 + wire::MAX_BEFORE_WELCOME {
-            return Err(Error::Invalid("user, password, vhost and name are too long".into()));
-        }
-        self.writer.send_all(&mut hello).await?;
-        loop {
-            let frame = self.reader.frame().await?;
-            let h = Header::decode(&frame.header)?;
-            match frame.op {
-                op::WELCOME if h.ver != wire::VERSION => {
-                    return Err(Error::protocol(format!(
-                        "the broker speaks version {} of the protocol, this client {}",
-                        h.ver,
-                        wire::VERSION
-                    )));
-                }
-                op::WELCOME => {
-                    let of = |key| h.server.get(key).and_then(Value::as_str).unwrap_or_default();
-                    self.server = format!("{} {}", of("name"), of("version"));
-                    self.id = h.conn_id;
-                    self.has_streams = h.has_streams;
-                    self.max_frame = u32::try_from(h.max_frame).unwrap_or(u32::MAX) as usize;
-                    self.reader.limit = self.max_frame;
-                    self.heartbeat = Duration::from_secs(h.heartbeat.min(u32::MAX.into()));
-                    return Ok(());
-                }
-                op::ERROR => return Err(Error::Server { code: h.code, message: h.msg, fatal: true }),
-                op::PING | op::PONG => {}
-                other => return Err(Error::protocol(format!("the broker sent op {other:#04x} before welcome"))),
-            }
-        }
-    }
-
     /// Sends requests before anything else is, and gives each frame that comes to `each`, until that counted an
     /// answer to all of them.
     pub(crate) async fn ask(
@@ -459,6 +467,15 @@ mod tests {
             let got = verifier.verify_server_cert(&certificate(file), &[], &name, &[], UnixTime::now());
             assert_eq!(got.is_ok(), accepted, "{file} for {name:?}: {got:?}");
         }
+    }
+
+    #[cfg(not(feature = "zstd"))]
+    #[tokio::test]
+    async fn zstd_without_the_feature_is_invalid() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("fire://{}?compression=zstd", listener.local_addr().unwrap());
+        let result = crate::Client::connect(&url).await;
+        assert!(matches!(&result, Err(Error::Invalid(text)) if text.contains("Cargo feature \"zstd\"")), "{result:?}");
     }
 
     #[test]

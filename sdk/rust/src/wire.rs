@@ -22,6 +22,10 @@ pub(crate) const CAPABILITIES: &[&str] =
     &["confirms", "credit", "mandatory", "streams", "release", "flow-permits", "stream-id", "utf8"];
 /// The largest frame before welcome.
 pub(crate) const MAX_BEFORE_WELCOME: usize = 65_536;
+/// The largest frame that the client receives. It covers every message that a broker accepts.
+pub(crate) const MAX_DELIVERY: usize = 576 << 20;
+/// A receive buffer is replaced after a larger frame, so that its memory is freed with the message.
+const MAX_REUSED: usize = 16 << 20;
 /// The largest header that the broker takes.
 pub(crate) const MAX_HEADER: usize = 131_072;
 /// The longest name, key or property.
@@ -39,6 +43,9 @@ pub(crate) mod op {
     pub(crate) const ERROR: u8 = 0x07;
     pub(crate) const FLOW: u8 = 0x08;
     pub(crate) const UPDATE_SECRET: u8 = 0x09;
+    pub(crate) const AUTH: u8 = 0x0A;
+    #[cfg(feature = "zstd")]
+    pub(crate) const COMPRESSED: u8 = 0x0B;
     pub(crate) const DECLARE_EXCHANGE: u8 = 0x10;
     pub(crate) const DELETE_EXCHANGE: u8 = 0x11;
     pub(crate) const DECLARE_QUEUE: u8 = 0x12;
@@ -68,7 +75,7 @@ pub(crate) fn too_long(name: &str) -> bool {
 }
 
 /// A received frame.
-#[derive(Debug)]
+#[derive(Debug, PartialEq)]
 pub(crate) struct Frame {
     pub(crate) op: u8,
     pub(crate) header: Bytes,
@@ -86,7 +93,11 @@ pub(crate) fn next_frame(buf: &mut BytesMut, limit: usize) -> Result<Option<Fram
         return Ok(None);
     }
     buf.advance(4);
-    frame(buf.split_to(len).freeze(), limit).map(Some)
+    let bytes = buf.split_to(len).freeze();
+    if len > MAX_REUSED {
+        *buf = BytesMut::from(&buf[..]);
+    }
+    frame(bytes, limit).map(Some)
 }
 
 /// The frame in `b`, which does not begin with its length.
@@ -100,7 +111,7 @@ pub(crate) fn frame(mut b: Bytes, limit: usize) -> Result<Frame, Error> {
     Ok(Frame { op, header: b.split_to(hlen), payload: b })
 }
 
-fn check_len(len: usize, limit: usize) -> Result<(), Error> {
+pub(crate) fn check_len(len: usize, limit: usize) -> Result<(), Error> {
     if (5..=limit).contains(&len) {
         return Ok(());
     }
@@ -373,7 +384,6 @@ pub(crate) struct Header {
     pub(crate) redelivered: bool,
     pub(crate) remaining: u64,
     pub(crate) offset: Option<u64>,
-    pub(crate) has_streams: bool,
     pub(crate) stream_id: u64,
     pub(crate) requeued: bool,
     mandatory: bool,
@@ -414,12 +424,38 @@ impl Header {
                 "requeued" => h.requeued = d.bool()?,
                 "mandatory" => h.mandatory = d.bool()?,
                 "persistent" => h.persistent = d.bool()?,
-                "caps" => h.has_streams = matches!(d.value(1)?, Value::Array(caps) if caps.contains(&"streams".into())),
                 _ => d.skip()?, // a key of a later version
             }
             Ok(())
         })?;
         Ok(h)
+    }
+}
+
+/// The fields of `auth` and `welcome` that would enlarge the `Header` of every delivery.
+#[derive(Default)]
+pub(crate) struct LoginHeader {
+    /// The challenge or the signature.
+    pub(crate) scram: String,
+    caps: Option<Value>,
+}
+
+impl LoginHeader {
+    pub(crate) fn decode(header: &[u8]) -> Result<LoginHeader, Error> {
+        let mut h = LoginHeader::default();
+        fields(header, |key, d| {
+            match key {
+                "data" | "auth" => h.scram = d.text()?,
+                "caps" => h.caps = Some(d.value(1)?),
+                _ => d.skip()?,
+            }
+            Ok(())
+        })?;
+        Ok(h)
+    }
+
+    pub(crate) fn has(&self, capability: &str) -> bool {
+        matches!(&self.caps, Some(Value::Array(caps)) if caps.contains(&capability.into()))
     }
 }
 

@@ -207,7 +207,7 @@ impl Driver {
             }
             "info" => {
                 return Ok(json!({"name": "firemq-rust", "version": firemq_client::VERSION, "lang": "rust",
-                    "features": ["reconnect", "streams", "contract"]}))
+                    "features": ["reconnect", "streams", "contract", "scram", "zstd"]}))
             }
             _ => {}
         }
