@@ -7,6 +7,7 @@ cd "$(dirname "$0")/.."
 hot='
 ./frames/amqp     .
 ./frames/fmq1     .
+./internal/frames/zstdstream .
 ./route           Route|Cache/last|Cache/hit16
 ./pool            .
 ./journal         Append|Settle

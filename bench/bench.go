@@ -476,6 +476,9 @@ func targetOf(o Options, raw string, p protocol) (target, error) {
 		t.pass, _ = u.User.Password()
 	}
 	t.login = firelogin.Options{Auth: u.Query().Get("auth"), Compression: u.Query().Get("compression")}
+	if values := u.Query()["auth"]; len(values) > 1 || slices.Contains(values, "") {
+		return target{}, usagef("invalid URL: auth needs one value, such as auth=scram")
+	}
 	if err := t.login.Validate(); err != nil {
 		return target{}, usagef("invalid URL: %v", err)
 	}

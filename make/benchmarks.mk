@@ -5,7 +5,7 @@ RUNS         = 12
 LIMIT        = 1.5
 
 .PHONY: bench bench-mixed bench-compare bench-growth bench-storm bench-federation scale bench-gate bench-allocs profile
-.PHONY: bench-backlog bench-bucket bench-tiered pressure cluster-scale
+.PHONY: bench-backlog bench-bucket bench-compression bench-tiered pressure cluster-scale
 
 bench-mixed bench-compare bench-backlog: export FIREMQ_RABBITMQ_DIR := $(CURDIR)/.cache/rabbitmq-4.3
 
@@ -79,3 +79,7 @@ pressure: build
 ## Benchmark: Failover with 10 million messages or 1,000 streams, and a 5 GB catch-up (needs 25 GB of disk)
 cluster-scale: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test -C test ./cluster -timeout=0 -run='^$$' -bench=. -benchtime=1x
+
+## Benchmark: Bytes, rate and CPU time of the FireMQ protocol with and without zstd
+bench-compression: test-binary
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./conformance -run='^$$' -bench=Compression -benchtime=1x -v

@@ -17,7 +17,8 @@ import (
 func (s *Server) openBackends() error {
 	a := &s.opt.Auth
 	s.login.Mechanisms, s.login.MechanismsForSASLOnly = s.opt.AuthMechanisms, a.MechanismsForSASLOnly
-	s.login.SCRAMListener = s.opt.Kafka.enabled()
+	// The FireMQ protocol always offers SCRAM, but its clients depend on that only without PLAIN.
+	s.login.SCRAMListener = s.opt.Kafka.enabled() || s.opt.AuthMechanisms != nil && !slices.Contains(s.opt.AuthMechanisms, "PLAIN")
 	s.login.PermissionTTL = max(cmp.Or(a.PermissionTTL, defaultPermissionTTL), 0)
 	s.login.Anonymous = a.Anonymous.forBroker()
 	s.login.AnonymousMQTT = a.MQTTAnonymous.forBroker()

@@ -46,6 +46,7 @@ var samples = map[string]struct {
 	"extensions":             boolSamples,
 	"rabbitmq-compatibility": {good: []sample{{"4.3", ""}, {"4.2", ""}}, bad: []sample{{"4.4", "4.2 or 4.3"}}},
 	"product":                {good: []sample{{"RabbitMQ", ""}, {"b", ""}}, bad: []sample{{"", "empty"}}},
+	"allow-compression":      boolSamples,
 	"login-throttle":         boolSamples,
 	"ephemeral":              boolSamples,
 	"import":                 {good: []sample{{"/etc/firemq/definitions.json", ""}, {"b.json", ""}}},

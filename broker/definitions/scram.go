@@ -72,7 +72,7 @@ func (m *importer) planSCRAM() {
 	}
 	if len(m.passwords) > maxUnusedDerivations && !m.b.ServesSCRAM() {
 		m.notes = append(m.notes, fmt.Sprintf("%d users get no SCRAM credentials, because no Kafka listener is enabled; "+
-			"import the file again after you enable one", len(m.passwords)))
+			"if clients use SCRAM, enable one and import the file again, or import at most %d users at a time", len(m.passwords), maxUnusedDerivations))
 		clear(m.passwords)
 	}
 }

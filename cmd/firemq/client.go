@@ -41,7 +41,7 @@ func (f *trust) add(flags *pflag.FlagSet) {
 }
 
 func (f *clientFlags) add(flags *pflag.FlagSet) {
-	flags.StringVar(&f.url, "url", defaultURL, "broker `URL`, as fire://user:pass@host:port[,host:port...]/vhost; also fires://, ws://host:port/fire?vhost=name and wss://")
+	flags.StringVar(&f.url, "url", defaultURL, "broker `URL`, as fire://user:pass@host:port[,host:port...]/vhost; also fires://, ws://host:port/fire?vhost=name and wss://; parameters: auth=scram, compression=zstd")
 	withEnv(flags, "url")
 	flags.StringVar(&f.vhost, "vhost", "", "virtual host; overrides the one in --url")
 	f.clientTLS.add(flags)
@@ -58,6 +58,9 @@ func (f *clientFlags) connect(ctx context.Context, onFlow func(paused bool)) (*f
 	}
 	if cfg.TLS, err = f.tlsConfig(); err != nil {
 		return nil, err
+	}
+	if f.certLogin && strings.HasPrefix(cfg.Auth, "scram") {
+		return nil, usagef("--cert-login cannot use SCRAM; remove auth from --url")
 	}
 	cfg.OnFlow, cfg.CertificateLogin = onFlow, f.certLogin
 	if f.vhost != "" {
@@ -155,6 +158,8 @@ func (f *clientFlags) loginHint(refusal string) string {
 		return "close other connections, or raise the limit"
 	case strings.Contains(refusal, "the tag kafka-only"):
 		return "use a Kafka client, or another user"
+	case strings.Contains(refusal, "'scram-"), strings.Contains(refusal, "SCRAM-"):
+		return "upgrade the broker, or enable SCRAM in it"
 	case f.certLogin:
 		return certLoginHint
 	}

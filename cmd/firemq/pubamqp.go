@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -15,7 +16,13 @@ import (
 // confirmWindow is the number of AMQP publishes between waits for their confirms.
 const confirmWindow = 1000
 
+// fireParameters would be ignored by the AMQP client, which would then send the password.
+var fireParameters = regexp.MustCompile(`[?&](auth=scram|compression=zstd)`)
+
 func (f *clientFlags) connectAMQP() (*amqp.Connection, error) {
+	if fireParameters.MatchString(f.url) {
+		return nil, usagef("--url: auth and compression need the FireMQ protocol; use fire:// or fires://")
+	}
 	urls, err := transport.SplitHosts(f.url)
 	if err != nil {
 		return nil, usagef("--url: %s", err)

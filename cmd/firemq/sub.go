@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -55,22 +56,7 @@ A stream keeps its messages. Sub prints only new ones, unless --offset selects a
 			if f.start, err = parseOffset(f.offset); err != nil {
 				return err
 			}
-			ctx, stop := interruptible(c.Context())
-			defer stop()
-			client, err := f.connect(ctx, nil)
-			if err != nil {
-				return err
-			}
-			defer client.Close()
-			read := f.consume
-			if f.peek {
-				read = f.look
-			}
-			err = read(ctx, t, client, args[0])
-			if err == nil || ctx.Err() != nil && errors.Is(err, ctx.Err()) {
-				return nil
-			}
-			return explainFor(ctx, client, err, args[0])
+			return stopGracefully(c.Context(), t.out, func(ctx context.Context) error { return f.run(ctx, t, args[0]) })
 		},
 	}
 	flags := c.Flags()
@@ -84,6 +70,28 @@ A stream keeps its messages. Sub prints only new ones, unless --offset selects a
 	return c
 }
 
+var errPrint = errors.New("print a message")
+
+func (f *subFlags) run(ctx context.Context, t terminal, queue string) error {
+	client, err := f.connect(ctx, nil)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	read := f.consume
+	if f.peek {
+		read = f.look
+	}
+	err = read(ctx, t, client, queue)
+	if err == nil || ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+		return nil
+	}
+	if errors.Is(err, errPrint) {
+		return err
+	}
+	return explainFor(ctx, client, err, queue)
+}
+
 // prefetch bounds what sub takes out of the queue ahead of printing it.
 const prefetch = 100
 
@@ -93,6 +101,8 @@ func (f *subFlags) consume(ctx context.Context, t terminal, c *fire.Client, queu
 	if err != nil {
 		return err
 	}
+	// The prefetched messages return at once, even if the output blocks the current one.
+	defer context.AfterFunc(ctx, func() { sub.Unsubscribe(context.Background()) })()
 	var printed *fire.Delivery
 	defer func() {
 		if failed := f.commitOffset(c, queue, printed); failed != nil {
@@ -102,9 +112,10 @@ func (f *subFlags) consume(ctx context.Context, t terminal, c *fire.Client, queu
 	for n := 0; f.count == 0 || n < f.count; n++ {
 		d, err := sub.Next(ctx)
 		if err != nil {
-			return err
+			return cmp.Or(ctx.Err(), err)
 		}
 		if err := f.print(t, d); err != nil {
+			d.Release()
 			return err
 		}
 		printed = d
@@ -145,7 +156,7 @@ func (f *subFlags) print(t terminal, d *fire.Delivery) error {
 		}
 	}
 	if _, err := t.out.Write(line); err != nil {
-		return fmt.Errorf("print a message: %w", err)
+		return fmt.Errorf("%w: %w", errPrint, err)
 	}
 	return nil
 }
@@ -215,7 +226,7 @@ func jsonLine(d *fire.Delivery) ([]byte, error) {
 	e := json.NewEncoder(&b)
 	e.SetEscapeHTML(false)
 	if err := e.Encode(m); err != nil {
-		return nil, fmt.Errorf("print a message: %w", err)
+		return nil, fmt.Errorf("%w: %w", errPrint, err)
 	}
 	return b.Bytes(), nil
 }

@@ -16,6 +16,23 @@ func (d *Delivery) Nack(requeue bool) error { return d.settle(false, fmq1.OpNack
 // Reject is Nack without requeue.
 func (d *Delivery) Reject() error { return d.Nack(false) }
 
+// Release requeues a delivery that the program has not processed, for example because it is stopping.
+// Unlike Nack, it does not count toward a delivery limit.
+func (d *Delivery) Release() error {
+	c := d.client
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if d.noAck {
+		return nil
+	}
+	if i := c.unacked.find(d.Tag); i >= 0 {
+		s := c.unacked.at(i).sub
+		c.release(d.Tag)
+		s.process(1, s.turn)
+	}
+	return c.usable()
+}
+
 func (d *Delivery) settle(multiple bool, op fmq1.Op, requeue bool) error {
 	c := d.client
 	c.mu.Lock()

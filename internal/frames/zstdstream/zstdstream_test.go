@@ -149,3 +149,20 @@ func TestMemoryCoversBothDirections(t *testing.T) {
 	runtime.KeepAlive(e)
 	runtime.KeepAlive(d)
 }
+
+func BenchmarkMessage(b *testing.B) {
+	r := rand.New(rand.NewPCG(1, 0))
+	messages := make([][]byte, 256)
+	for i := range messages {
+		messages[i] = frame(fmq1.OpPublish, text(r, 1024, 4))
+	}
+	var e Encoder
+	var d Decoder
+	wire, room := make([]byte, 0, MaxFrame), make([]byte, 0, 2*MaxExpanded)
+	for i := 0; b.Loop(); i++ {
+		m := messages[i%len(messages)]
+		if out, _, err := d.Decode(room, encode(&e, wire, m)); len(out) != len(m) {
+			b.Fatal(len(out), err)
+		}
+	}
+}
