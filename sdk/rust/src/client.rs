@@ -63,10 +63,14 @@ impl Client {
     pub async fn connect_with(options: ConnectOptions) -> Result<Client, Error> {
         let shared = Arc::new(Shared::new(options));
         let connection = transport::open(&shared.options, &shared.next_node).await?;
+        Ok(Client::start(shared, connection))
+    }
+
+    pub(crate) fn start(shared: Arc<Shared>, connection: transport::Connection) -> Client {
         shared.lock().start(&shared, &connection);
         let (ended, task) = oneshot::channel();
         tokio::spawn(link::run(End(shared.clone()), connection, ended));
-        Ok(Client(Arc::new(Handle { shared, task: task.into() })))
+        Client(Arc::new(Handle { shared, task: task.into() }))
     }
 
     pub(crate) fn shared(&self) -> &Arc<Shared> {

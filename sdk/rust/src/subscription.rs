@@ -34,6 +34,25 @@ impl Subscription {
         poll_fn(|cx| self.poll(cx)).await
     }
 
+    /// Like [`next`](Subscription::next), but returns `None` when `stop` completes, even with buffered messages.
+    /// `stop` is a pinned future, such as a signal or a cancellation token. Do not pass it again after it completes.
+    ///
+    /// The subscription stays open. [`unsubscribe`](Subscription::unsubscribe) or [`Client::close`] returns the
+    /// buffered messages to the queue, without counting toward a delivery limit.
+    ///
+    /// Each call yields to the runtime, so signals, acks and heartbeats are processed even if the handler never awaits.
+    pub async fn next_until(&mut self, stop: &mut (impl Future + Unpin)) -> Option<Message> {
+        // The first turn polls for signals and timers. The second runs the tasks that they woke,
+        // such as a task that cancels a token.
+        tokio::task::yield_now().await;
+        tokio::task::yield_now().await;
+        tokio::select! {
+            biased;
+            _ = stop => None,
+            message = self.next() => message,
+        }
+    }
+
     /// Why [`next`](Subscription::next) gave nothing: [`Error::Cancelled`] when the broker ended the subscription,
     /// [`Error::Unsubscribed`], or [`Error::Closed`] when the client is.
     pub fn error(&self) -> Option<&Error> {

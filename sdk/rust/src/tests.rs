@@ -508,3 +508,57 @@ async fn a_reconnection_uses_the_last_secret_that_was_not_refused() {
     drop(peer);
     assert!(has(&broker.accept().await.hello, "second"));
 }
+
+#[cfg(unix)]
+#[tokio::test]
+async fn a_task_stops_a_worker_that_never_yields() {
+    let broker = Broker::new().await;
+    let (client, mut peer) = broker.client(broker.options()).await;
+    let (sub, ()) = tokio::join!(client.subscribe("q", prefetch(100)), peer.subscribed(1));
+    let mut sub = sub.unwrap();
+    peer.deliver(1, "current").await;
+    peer.deliver(2, "buffered").await;
+    peer.send(op::PING, |e| e).await;
+    peer.expect(op::PONG).await;
+
+    // Like a signal, this wakes its task only when the runtime polls for I/O.
+    let (signal, mut listener) = tokio::net::UnixStream::pair().unwrap();
+    let mut stop = tokio::spawn(async move { listener.read_u8().await });
+    assert_eq!(text(sub.next_until(&mut stop).await), "current");
+    drop(signal);
+    assert!(sub.next_until(&mut stop).await.is_none());
+    assert_eq!(text(soon(sub.next()).await), "buffered");
+}
+
+#[tokio::test]
+async fn update_secret_sends_nothing_with_scram() {
+    let broker = Broker::new().await;
+    let mut options = broker.options();
+    let node = 0.into();
+    // This broker has no SCRAM, so the option changes after the login.
+    let (connection, mut peer) = tokio::join!(crate::transport::open(&options, &node), broker.accept());
+    options.auth = crate::Auth::ScramSha256;
+    let client = Client::start(Arc::new(crate::state::Shared::new(options)), connection.unwrap());
+    soon(client.update_secret("new")).await.unwrap();
+    assert_eq!(client.shared().lock().secret.as_deref(), Some("new"));
+    drop(client);
+    peer.expect(op::CLOSE).await;
+}
+
+#[tokio::test]
+async fn a_part_of_a_web_socket_message_counts_as_input() {
+    let broker = Broker::new().await;
+    let options = format!("ws://{}", broker.0.local_addr().unwrap()).parse().unwrap();
+    let node = 0.into();
+    let (connection, mut ws) = tokio::join!(crate::transport::open(&options, &node), async {
+        let mut ws = tokio_tungstenite::accept_async(broker.0.accept().await.unwrap().0).await.unwrap();
+        let mut welcome = Vec::new();
+        Encoder::new(&mut welcome, op::WELCOME).uint("ver", 1).end(&[]);
+        futures_util::SinkExt::send(&mut ws, welcome[4..].into()).await.unwrap();
+        ws
+    });
+    ws.get_mut().write_all(b"\x82\x64the start of 100 bytes").await.unwrap();
+    let mut reader = connection.unwrap().reader;
+    soon(reader.fill()).await.unwrap();
+    assert_eq!(reader.next().unwrap(), None);
+}

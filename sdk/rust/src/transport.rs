@@ -3,8 +3,9 @@
 use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -27,6 +28,7 @@ use crate::options::{Compression, ConnectOptions};
 use crate::wire::{self, op, Encoder, Frame, MAX_DELIVERY};
 
 mod login;
+mod progress;
 mod scram;
 #[cfg(feature = "zstd")]
 mod zstd;
@@ -40,7 +42,7 @@ trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
 
 type Io = Box<dyn Socket>;
-type WebSocket = WebSocketStream<Io>;
+type WebSocket = WebSocketStream<progress::Progress>;
 
 /// A connection behind welcome.
 pub(crate) struct Connection {
@@ -66,7 +68,7 @@ pub(crate) struct Reader {
 
 enum Source {
     Stream { io: ReadHalf<Io>, buf: BytesMut },
-    WebSocket { messages: futures_util::stream::SplitStream<WebSocket>, next: Option<Bytes> },
+    WebSocket { messages: futures_util::stream::SplitStream<WebSocket>, next: Option<Bytes>, received: Arc<AtomicBool> },
 }
 
 /// Sends frames. What it has taken it keeps until it is sent, so that a call may be given up and made again.
@@ -135,8 +137,15 @@ impl Reader {
                     _ => Ok(()),
                 }
             }
-            Source::WebSocket { messages, next } => loop {
-                let message = std::future::poll_fn(|cx| std::pin::Pin::new(&mut *messages).poll_next(cx)).await;
+            Source::WebSocket { messages, next, received } => loop {
+                received.store(false, Ordering::Relaxed);
+                let polled = std::future::poll_fn(|cx| match std::pin::Pin::new(&mut *messages).poll_next(cx) {
+                    Poll::Pending if received.load(Ordering::Relaxed) => Poll::Ready(None),
+                    polled => polled.map(Some),
+                });
+                let Some(message) = polled.await else {
+                    return Ok(()); // a part of a message restarts the heartbeat timeout
+                };
                 match message {
                     Some(Ok(tungstenite::Message::Binary(b))) => {
                         *next = Some(b);
@@ -282,10 +291,12 @@ async fn connect(o: &ConnectOptions, host: &str, port: u16) -> Result<Connection
         // The limit of a frame is checked with each; it is not known before welcome.
         let config = WebSocketConfig::default().max_message_size(Some(MAX_DELIVERY)).max_frame_size(Some(MAX_DELIVERY));
         let url = format!("{scheme}://{host}:{port}{}", o.path);
+        let received = Arc::default();
+        let io = progress::Progress { io, received: Arc::clone(&received) };
         let (ws, _) =
             tokio_tungstenite::client_async_with_config(url, io, Some(config)).await.map_err(of_web_socket)?;
         let (sink, messages) = futures_util::StreamExt::split(ws);
-        (Source::WebSocket { messages, next: None }, Destination::WebSocket(sink))
+        (Source::WebSocket { messages, next: None, received }, Destination::WebSocket(sink))
     } else {
         let (read, mut write) = tokio::io::split(io);
         write.write_all(wire::PREFACE).await?;

@@ -207,7 +207,7 @@ impl Driver {
             }
             "info" => {
                 return Ok(json!({"name": "firemq-rust", "version": firemq_client::VERSION, "lang": "rust",
-                    "features": ["reconnect", "streams", "contract", "scram", "zstd"]}))
+                    "features": ["reconnect", "streams", "contract", "workers", "scram", "zstd"]}))
             }
             _ => {}
         }
@@ -276,6 +276,7 @@ impl Driver {
                 self.subs.insert(c.str("sub").into(), (sub, c.bool("no_ack")));
             }
             "next" => return self.next(c).await,
+            "work" => return work(&mut self.sub(c)?.0, c).await,
             "unsubscribe" => self.sub(c)?.0.unsubscribe().await?,
             op @ ("ack" | "nack") => {
                 let tag = c.str("tag").parse().map_err(|_| Error::Invalid(format!("invalid tag: {}", c.str("tag"))))?;
@@ -335,6 +336,25 @@ impl Driver {
             },
         }
     }
+}
+
+/// Stops the worker during message number `count`. Only the SDK ends the loop.
+async fn work(sub: &mut Subscription, c: &Command) -> Result<Json, Error> {
+    let cancel = tokio::sync::Notify::new();
+    let mut stop = std::pin::pin!(cancel.notified());
+    let (mut handled, mut bytes) = (0, 0);
+    while let Some(message) = sub.next_until(&mut stop).await {
+        handled += 1;
+        bytes += message.body.len();
+        if handled == c.uint("count") {
+            match c.str("stop") {
+                "unsubscribe" => sub.unsubscribe().await?,
+                _ => cancel.notify_one(),
+            }
+        }
+        message.ack()?;
+    }
+    Ok(json!({"handled": handled, "bytes": bytes}))
 }
 
 /// Keeps many messages in flight and counts those that are confirmed.
