@@ -7,12 +7,14 @@ import json
 import os
 import ssl
 import sys
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import firemq
 
 Json = dict[str, Any]
+FEATURES = ["reconnect", "streams", "contract", "workers", "scram", "zstd"]
 
 
 async def resolve(result: Any) -> Any:
@@ -51,7 +53,7 @@ class Driver:
         match op:
             case "info":
                 sdk = {"name": "firemq-python", "version": firemq.__version__, "lang": "python"}
-                return {**sdk, "features": ["reconnect", "streams", "contract"]}
+                return {**sdk, "features": FEATURES}
             case "errors":
                 errors = [self.errors.pop(0) for _ in range(len(self.errors))]
                 return {"errors": [{"code": e.code, "message": str(e)} for e in errors]}
@@ -97,6 +99,8 @@ class Driver:
                 await resolve(client.commit_offset(fields.pop("queue"), **fields))
             case "next":
                 return await self.receive(**fields)
+            case "work":
+                return await self.work(**fields)
             case "unsubscribe":
                 await resolve(self.subscriptions[fields["sub"]].unsubscribe())
             case "ack" | "nack":
@@ -118,6 +122,31 @@ class Driver:
             except firemq.NackedError:
                 count -= 1
         return count
+
+    async def work(self, sub: str, count: int, stop: str) -> Json:
+        subscription = self.subscriptions[sub]
+        blocking = isinstance(subscription, firemq.Subscription)
+        sizes: list[int] = []
+
+        async def handler(delivery: firemq.Delivery) -> None:
+            sizes.append(len(delivery.body))
+            if len(sizes) == count:
+                if stop == "unsubscribe":
+                    await resolve(subscription.unsubscribe())
+                elif blocking:
+                    subscription.stop()
+                else:
+                    worker.cancel()
+            delivery.ack()
+
+        if blocking:
+            for delivery in subscription:
+                await handler(delivery)
+        else:
+            worker = asyncio.create_task(subscription.handle(handler))
+            with suppress(asyncio.CancelledError):
+                await worker
+        return {"handled": len(sizes), "bytes": sum(sizes)}
 
     async def receive(self, sub: str, timeout_ms: int) -> Json:
         try:

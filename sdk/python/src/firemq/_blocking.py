@@ -10,6 +10,7 @@ import threading
 from collections.abc import Callable, Coroutine, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import suppress
+from queue import SimpleQueue
 from typing import Any, Concatenate, ParamSpec, Self, TypeAlias, TypeVar, Unpack
 
 from ._client import AsyncClient, BaseClient
@@ -23,6 +24,7 @@ from ._values import check_int
 
 P = ParamSpec("P")
 T = TypeVar("T")
+D = TypeVar("D", bound=Delivery | None)
 _Job: TypeAlias = Callable[[], Coroutine[Any, Any, T]]
 
 
@@ -37,32 +39,60 @@ class _Runner:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None
 
-    def submit(self, job: _Job[T], timeout: float | None = None) -> Future[T]:
-        async def limited() -> T:
-            try:
-                async with asyncio.timeout(timeout):
-                    return await job()
-            except builtins.TimeoutError:
-                raise TimeoutError(f"the call exceeded call_timeout of {timeout} s") from None
-
+    def _running_loop(self) -> asyncio.AbstractEventLoop:
+        if self._loop:
+            return self._loop
         with self._lock:
             if self._loop is None:
                 self._loop = loop = asyncio.new_event_loop()
                 self._thread = threading.Thread(target=loop.run_forever, name="firemq", daemon=True)
                 self._thread.start()
-        return asyncio.run_coroutine_threadsafe(job() if timeout is None else limited(), self._loop)
+            return self._loop
+
+    def submit(self, job: _Job[T], timeout: float | None = None) -> Future[T]:
+        return asyncio.run_coroutine_threadsafe(_limited(job, timeout), self._running_loop())
 
     def check_may_block(self) -> None:
         if threading.current_thread() is self._thread:
             raise InvalidError("a blocking call in a future's callback would deadlock")
 
-    def run(self, job: _Job[T], timeout: float | None = None) -> T:
+    def run(
+        self, job: _Job[T], timeout: float | None = None, undo: Callable[[T], None] | None = None
+    ) -> T:
+        """undo receives a result that the caller missed, for example by KeyboardInterrupt."""
         self.check_may_block()
-        future = self.submit(job, timeout)
+        loop = self._running_loop()
+        task: asyncio.Task[T] | None = None
+        # A Future has a lock, on which a signal handler that uses the client could deadlock.
+        done: SimpleQueue[asyncio.Task[T]] = SimpleQueue()
+
+        def start() -> None:
+            nonlocal task
+            task = loop.create_task(_limited(job, timeout))
+            task.add_done_callback(done.put)
+
+        def abandon() -> None:
+            if task is None or task.cancel() or task.cancelled():
+                return
+            if task.exception() is None and undo:
+                undo(task.result())
+
         try:
-            return future.result()
-        finally:
-            future.cancel()  # takes effect after KeyboardInterrupt
+            loop.call_soon_threadsafe(start)
+            return done.get().result()
+        except BaseException:
+            loop.call_soon_threadsafe(abandon)
+            raise
+
+
+async def _limited(job: _Job[T], timeout: float | None) -> T:
+    if timeout is None:
+        return await job()
+    try:
+        async with asyncio.timeout(timeout):
+            return await job()
+    except builtins.TimeoutError:
+        raise TimeoutError(f"the call exceeded call_timeout of {timeout} s") from None
 
 
 _runner = _Runner()
@@ -225,6 +255,7 @@ class Subscription:
     def __init__(self, client: Client, subscription: AsyncSubscription) -> None:
         self._client = client
         self._async = subscription
+        subscription._handlers_on_loop = False
 
     @property
     def queue(self) -> str:
@@ -233,7 +264,7 @@ class Subscription:
 
     def receive(self, timeout: float | None = None) -> Delivery | None:
         """Wait for a message, or return None after unsubscribe(). A timeout loses no message."""
-        return self._client._run(lambda: self._async.receive(timeout))
+        return self._take(lambda: self._async.receive(timeout))
 
     def handle(self, handler: Callable[[Delivery], object], *, concurrency: int = 1) -> None:
         """Call handler for each message until the subscription ends. The handler must settle it.
@@ -262,12 +293,20 @@ class Subscription:
         """Stop and requeue buffered messages. With no_ack, those can still be received."""
         self._client._run(self._async.unsubscribe, self._client._call_timeout)
 
+    def stop(self) -> None:
+        """Unsubscribe without waiting. It is safe in a signal handler and from any thread."""
+        self._async.stop()
+
+    def _take(self, job: _Job[D]) -> D:
+        self._client._session.check_process()
+        return _runner.run(job, undo=self._async._consumer.put_back)
+
     def __iter__(self) -> Self:
         return self
 
     def __next__(self) -> Delivery:
         try:
-            return self._client._run(self._async.__anext__)
+            return self._take(self._async.__anext__)
         except StopAsyncIteration:
             raise StopIteration from None
 

@@ -311,11 +311,16 @@ class AsyncClient(BaseClient):
 
         Reconnections use the new secret, even if the client is disconnected now. If the broker
         refuses it (403 or 530), the client keeps the previous one.
+
+        With SCRAM the password is not sent. The next connection uses and verifies it.
         """
         if not isinstance(secret, str):
             raise InvalidError("the secret must be a str")
         session = self._session
         previous, session.secret = session.secret, secret
+        if session.auth != "plain":
+            session.check_open()
+            return
         try:
             await session.call(Op.UPDATE_SECRET, lambda: {"secret": secret})
         except ServerError as error:

@@ -5,10 +5,12 @@ from collections.abc import Awaitable, Callable
 from typing import TypeAlias
 
 from ._errors import ClosedError, FireError, FullError, ServerError
-from ._frames import Frame, Header, Op, ProtocolError, decode, encode
+from ._frames import MAX_DELIVERY, Frame, Header, Op, ProtocolError, decode, encode
 from ._options import Settings
+from ._scram import Scram
 from ._transport import Transport
 from ._url import Address
+from ._zstd import Compression
 
 VERSION = "0.2.0"
 MAX_REQUESTS = 65_536
@@ -26,6 +28,7 @@ class Connection:
     def __init__(
         self,
         transport: Transport,
+        compression: Compression | None,
         on_frame: Callable[[Frame], None],
         on_writable: Callable[[], None],
         on_lost: Callable[[FireError], None],
@@ -33,6 +36,8 @@ class Connection:
         self.welcome: Header = {}
         self.error: FireError | None = None
         self._transport = transport
+        self._compression = compression
+        self._scram: Scram | None = None
         self._on_frame = on_frame
         self._on_writable = on_writable
         self._on_lost = on_lost
@@ -52,14 +57,25 @@ class Connection:
         client = {"name": "firemq-python", "version": VERSION, "lang": "python"}
         if settings.name:
             client["connection_name"] = settings.name
-        plain = {"mech": "plain", "user": address.user, "pass": address.password}
+        caps = ["streams", "release", "flow-permits", "stream-id", "utf8"]
+        if self._compression:
+            caps.append("zstd")
+        if settings.certificate_login:
+            auth = {"mech": "external"}
+        elif address.auth == "plain":
+            auth = {"mech": "plain", "user": address.user, "pass": address.password}
+        else:
+            self._scram = Scram(address.auth, address.user, address.password)
+            auth = self._scram.hello
+            caps.append("scram")
         hello = {
             "ver": 1,
             "vhost": address.vhost,
-            "auth": {"mech": "external"} if settings.certificate_login else plain,
+            "auth": auth,
             "heartbeat": settings.heartbeat,
             "client": client,
-            "caps": ["streams", "release", "flow-permits", "stream-id", "utf8"],
+            "caps": caps,
+            "max_delivery": MAX_DELIVERY,
         }
         try:
             self.send(Op.HELLO, hello)
@@ -145,6 +161,8 @@ class Connection:
             self._has_output.clear()
             frames, self._output = self._output, []
             self._output_bytes = self._ticks_since_write = 0
+            if self._compression:
+                frames = list(self._compression.compress(frames))
             await self._transport.write(frames)
             await asyncio.sleep(0)  # a write may not yield, and the reader may have a flow frame
             self._on_writable()
@@ -163,6 +181,8 @@ class Connection:
         while True:
             frames = await self._transport.read()
             self._ticks_since_read = 0
+            if self._compression:
+                frames = self._compression.expand(frames)
             for data in frames:
                 frame = decode(data)
                 if frame is None:
@@ -187,13 +207,23 @@ class Connection:
         elif self.welcome:
             self._on_frame(frame)
         elif op == Op.WELCOME and header["ver"] == 1:
-            self.welcome = header
-            self._transport.set_frame_limit(header["max_frame"])
-            if header["heartbeat"]:
-                self.start(self._heartbeat)
-            self._handshake_done.set()
+            self._on_welcome(header)
+        elif op == Op.AUTH and self._scram:
+            self.send(Op.AUTH, {"data": self._scram.respond(header["data"])})
         else:
             raise ProtocolError(f"expected a version 1 welcome, received op {op:#x}")
+
+    def _on_welcome(self, header: Header) -> None:
+        if self._scram:
+            self._scram.verify(header["auth"])
+        self.welcome = header
+        limit = max(header["max_frame"], MAX_DELIVERY)
+        self._transport.set_frame_limit(limit)
+        if self._compression and "zstd" in header["caps"]:
+            self._compression.start(limit)
+        if header["heartbeat"]:
+            self.start(self._heartbeat)
+        self._handshake_done.set()
 
     def _complete(self, frame: Frame) -> None:
         rid = frame.header["rid"]

@@ -13,6 +13,7 @@ Header: TypeAlias = dict[str, Any]
 
 HANDSHAKE_FRAME_LIMIT = 65_536
 MAX_HEADER = 131_072
+MAX_DELIVERY = 576 << 20  # covers the largest message of any protocol
 FIXED = struct.Struct(">BI")  # op and header length
 
 
@@ -26,6 +27,8 @@ class Op(IntEnum):
     ERROR = 0x07
     FLOW = 0x08
     UPDATE_SECRET = 0x09
+    AUTH = 0x0A
+    COMPRESSED = 0x0B
     DECLARE_EXCHANGE = 0x10
     DELETE_EXCHANGE = 0x11
     DECLARE_QUEUE = 0x12
@@ -56,8 +59,10 @@ def _fields(uints: str = "", strs: str = "", bools: str = "", maps: str = "") ->
 _MESSAGE = _fields(strs="exchange key", maps="props headers")
 _BINDING = _fields("rid", "exchange queue to_exchange key", maps="args")
 _SCHEMAS: dict[int, Header] = {
-    Op.HELLO: _fields("ver heartbeat", "vhost", maps="auth client") | {"caps": list},
-    Op.WELCOME: _fields("ver heartbeat max_frame", "conn_id", maps="server") | {"caps": list},
+    Op.HELLO: _fields("ver heartbeat max_delivery", "vhost", maps="auth client") | {"caps": list},
+    Op.WELCOME: _fields("ver heartbeat max_frame", "conn_id auth", maps="server") | {"caps": list},
+    Op.AUTH: _fields(strs="data"),
+    Op.COMPRESSED: {},
     Op.PING: {},
     Op.PONG: {},
     Op.CLOSE: _fields("code", "msg"),
@@ -89,7 +94,7 @@ _SCHEMAS: dict[int, Header] = {
     Op.UPDATE_SECRET: _fields("rid", "secret"),
     Op.COMMIT_OFFSET: _fields("rid offset", "queue name"),
 }
-_HAS_PAYLOAD = frozenset((Op.PUBLISH, Op.RETURN, Op.DELIVER, Op.GET_OK))
+_HAS_PAYLOAD = frozenset((Op.PUBLISH, Op.RETURN, Op.DELIVER, Op.GET_OK, Op.COMPRESSED))
 
 
 class ProtocolError(Exception):
@@ -165,12 +170,24 @@ def check_length(length: int, limit: int) -> None:
         raise ProtocolError(f"invalid frame length {length}; the limit is {limit}")
 
 
+def join_frames(frames: list[bytes]) -> bytes:
+    """Concatenate frames, each with its length prefix."""
+    parts: list[bytes] = []
+    for frame in frames:
+        parts += len(frame).to_bytes(4, "big"), frame
+    return b"".join(parts)
+
+
 class Splitter:
     """Splits a byte stream into frames. `limit` may change between two frames."""
 
     def __init__(self) -> None:
         self.limit = HANDSHAKE_FRAME_LIMIT
         self._buffer = bytearray()
+
+    @property
+    def incomplete(self) -> bool:
+        return bool(self._buffer)
 
     def feed(self, chunk: bytes) -> Iterator[bytes]:
         buffer = self._buffer

@@ -4,12 +4,21 @@ import inspect
 import ssl
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TypedDict
+from typing import Literal, TypeAlias, TypedDict, get_args
 
 from ._errors import FireError, InvalidError
 from ._values import check_int
 
 CALLBACKS = ("on_error", "on_flow", "on_disconnect", "on_reconnect")
+
+Auth: TypeAlias = Literal["plain", "scram", "scram-sha-256", "scram-sha-512"]
+Codec: TypeAlias = Literal["none", "zstd"]
+
+
+def check_choices(auth: str | None, compression: str | None) -> None:
+    for name, value, kind in ("auth", auth, Auth), ("compression", compression, Codec):
+        if value is not None and value not in get_args(kind):
+            raise InvalidError(f"{name} must be one of {', '.join(get_args(kind))}")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -37,6 +46,8 @@ class ConnectOptions(TypedDict, total=False):
     reconnect: Reconnect | bool
     tls: ssl.SSLContext | None
     certificate_login: bool
+    auth: Auth | None
+    compression: Codec | None
     max_pending_messages: int
     max_pending_bytes: int
     on_error: Callable[[FireError], object] | None
@@ -55,6 +66,8 @@ class Settings:
     reconnect: Reconnect | bool = True
     tls: ssl.SSLContext | None = None
     certificate_login: bool = False
+    auth: Auth | None = None
+    compression: Codec | None = None
     max_pending_messages: int = 65_536
     max_pending_bytes: int = 64 << 20
     on_error: Callable[[FireError], object] | None = None
@@ -63,6 +76,7 @@ class Settings:
     on_reconnect: Callable[[], object] | None = None
 
     def __post_init__(self) -> None:
+        check_choices(self.auth, self.compression)
         check_int(self.heartbeat, "heartbeat")
         check_int(self.max_pending_messages, "max_pending_messages", 1)
         check_int(self.max_pending_bytes, "max_pending_bytes", 1)

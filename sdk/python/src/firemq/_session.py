@@ -32,6 +32,7 @@ from ._subscription import Consumer
 from ._topology import Topology
 from ._transport import dial
 from ._url import Address, parse_urls
+from ._zstd import DECLINED, Compression
 
 log = logging.getLogger("firemq")
 
@@ -45,6 +46,10 @@ class Session:
             raise InvalidError(f"tls is set but {first.scheme}:// is unencrypted; use fires or wss")
         if settings.certificate_login and not (settings.tls and first.scheme == "fires"):
             raise InvalidError("certificate_login needs fires:// and tls with a client certificate")
+        self.auth = settings.auth or first.auth
+        self._zstd = (settings.compression or first.compression) == "zstd"
+        if settings.certificate_login and self.auth != "plain":
+            raise InvalidError("a certificate login cannot use SCRAM; choose one of them")
         self._tls = settings.tls or (ssl.create_default_context() if first.secure else None)
         policy = settings.reconnect
         self._policy = policy if isinstance(policy, Reconnect) else Reconnect()
@@ -76,7 +81,8 @@ class Session:
 
     async def close(self) -> None:
         connection = self._connection
-        for consumer in self.consumers.values():
+        # self.consumers lacks the cancelled subscriptions, which can still have a buffer.
+        for consumer in {owner for owner, _ in self._unsettled.values() if owner}:
             self._discard_buffer(consumer)
         held = [tag - self._tag_base for tag in self._unsettled]
         self._shut_down(None)
@@ -145,6 +151,9 @@ class Session:
         if self._unsettled.pop(tag, None):
             self.send(Op.NACK, {"tag": tag - self._tag_base, "requeue": True, "unseen": True})
 
+    def is_unsettled(self, tag: int) -> bool:
+        return tag in self._unsettled
+
     def _discard_buffer(self, consumer: Consumer) -> None:
         """Forget the buffered deliveries that the broker requeues by itself."""
         while consumer.buffer and not consumer.no_ack:
@@ -152,6 +161,7 @@ class Session:
 
     def unsubscribe(self, consumer: Consumer) -> Reply | None:
         if consumer.ended or consumer.unsubscribing:
+            consumer.release_buffer()  # a cancellation by the broker keeps the buffer
             return None
         consumer.unsubscribing = True
         if self._connection is None:
@@ -251,11 +261,15 @@ class Session:
 
     async def _connect(self, address: Address) -> Connection:
         timeout = self.settings.timeout / len(self._addresses)
+        address = replace(address, password=self.secret, auth=self.auth)
+        compression = Compression() if self._zstd else None
         try:
             async with asyncio.timeout(timeout):
                 transport = await dial(address, self._tls)
-                connection = Connection(transport, self._on_frame, self.publisher.flush, self._lost)
-                await connection.login(replace(address, password=self.secret), self.settings)
+                connection = Connection(
+                    transport, compression, self._on_frame, self.publisher.flush, self._lost
+                )
+                await connection.login(address, self.settings)
         except (ServerError, InvalidError):
             raise
         except builtins.TimeoutError:
@@ -263,6 +277,8 @@ class Session:
         except Exception as error:
             reason = str(error) or repr(error)
             raise ClosedError(f"cannot connect to {address}: {reason}") from error
+        if compression and not compression.started:
+            self.report(ServerError(DECLINED, 540))
         self._connection = connection
         return connection
 
@@ -317,7 +333,7 @@ class Session:
                 is_new = isinstance(error, ServerError) and str(error) != refusal
                 if is_new:
                     refusal = str(error)
-                    if error.code in (403, 530):
+                    if error.code in (403, 530, 540):
                         self._notify(self.settings.on_error, error)
                 log.log(logging.WARNING if is_new else logging.INFO, "cannot reconnect: %s", error)
                 self._last_error = error

@@ -21,7 +21,9 @@ if TYPE_CHECKING:
 # Taking a buffered message runs no I/O. After this many seconds, a receiver yields to the event
 # loop, so that the acks and heartbeats of a synchronous handler are sent.
 _YIELD_AFTER = 0.02
-_YIELD_ROUNDS = 3  # a timer or a read wakes a task, and that task wakes the writer
+# It also yields after each handler that took this long, so that the loop's signal handlers run.
+_SLOW_HANDLER = 0.001
+_YIELD_ROUNDS = 4  # a signal is read, its callback wakes a task, and that task unsubscribes
 
 Offset: TypeAlias = str | int | datetime | timedelta
 """A stream position: "first", "last", "next", an offset, a time, or an age such as "1h"."""
@@ -88,9 +90,22 @@ class Consumer:
             return
         self.ended, self.error = True, error
         self.changed.set()
-        if not self.no_ack and not isinstance(error, CancelledError):
-            while self.buffer:
-                self._session.release(self.buffer.popleft().tag)
+        if not isinstance(error, CancelledError):
+            self.release_buffer()
+
+    def release_buffer(self) -> None:
+        while self.buffer and not self.no_ack:
+            self._session.release(self.buffer.popleft().tag)
+
+    def put_back(self, delivery: Delivery | None) -> None:
+        """Undo a receive whose result did not reach the application."""
+        if delivery and (self.no_ack or self._session.is_unsettled(delivery.tag)):
+            self.buffer.appendleft(delivery)
+            self.changed.set()
+            if self.no_ack:
+                self._credit_due -= 1
+            elif self.unsubscribing:
+                self.release_buffer()
 
 
 class AsyncSubscription:
@@ -103,7 +118,9 @@ class AsyncSubscription:
     def __init__(self, session: "Session", consumer: Consumer) -> None:
         self._session = session
         self._consumer = consumer
-        self._yielded_at = 0.0
+        self._yielded_at = self._received_at = 0.0
+        self._stopping = False
+        self._handlers_on_loop = True  # the blocking interface runs them on other threads
 
     @property
     def queue(self) -> str:
@@ -113,7 +130,7 @@ class AsyncSubscription:
     async def receive(self, timeout: float | None = None) -> Delivery | None:
         """Wait for a message, or return None after unsubscribe(). A timeout loses no message."""
         consumer = self._consumer
-        if consumer.buffer and time.monotonic() - self._yielded_at > _YIELD_AFTER:
+        if consumer.buffer and self._handlers_on_loop and self._must_yield():
             for _ in range(_YIELD_ROUNDS):
                 await asyncio.sleep(0)
             self._yielded_at = time.monotonic()
@@ -129,10 +146,19 @@ class AsyncSubscription:
         if consumer.buffer:
             if consumer.no_ack:
                 consumer.replenish()
+            self._received_at = time.monotonic()
             return consumer.buffer.popleft()
         if consumer.error:
             raise consumer.error.with_traceback(None)
         return None
+
+    def _must_yield(self) -> bool:
+        now = time.monotonic()
+        if now - self._yielded_at > _YIELD_AFTER or now - self._received_at > _SLOW_HANDLER:
+            return True
+        # A task receives its cancellation only when it yields.
+        task = asyncio.current_task(self._session.loop)
+        return self._stopping or (task is not None and task.cancelling() > 0)
 
     async def handle(
         self, handler: Callable[[Delivery], Awaitable[object]], *, concurrency: int = 1
@@ -159,6 +185,12 @@ class AsyncSubscription:
         """Stop and requeue buffered messages. With no_ack, those can still be received."""
         if reply := self._session.unsubscribe(self._consumer):
             await reply
+
+    def stop(self) -> None:
+        """Unsubscribe without waiting. It is safe in a signal handler and from any thread."""
+        self._stopping = True
+        if not self._session.closed.is_set():
+            self._session.loop.call_soon_threadsafe(self._session.unsubscribe, self._consumer)
 
     def __aiter__(self) -> Self:
         return self

@@ -6,7 +6,14 @@ from collections.abc import Iterable
 from typing import TYPE_CHECKING, Protocol
 
 from ._errors import InvalidError
-from ._frames import HANDSHAKE_FRAME_LIMIT, ProtocolError, Splitter, check_length
+from ._frames import (
+    HANDSHAKE_FRAME_LIMIT,
+    MAX_DELIVERY,
+    ProtocolError,
+    Splitter,
+    check_length,
+    join_frames,
+)
 from ._url import Address
 
 if TYPE_CHECKING:
@@ -49,7 +56,7 @@ async def dial(address: Address, tls: ssl.SSLContext | None) -> Transport:
         compression=None,
         open_timeout=None,
         ping_interval=None,
-        max_size=None,
+        max_size=MAX_DELIVERY,
     )
     return _WebSocket(socket)
 
@@ -71,10 +78,7 @@ class _Socket:
         return self._splitter.feed(chunk)
 
     async def write(self, frames: list[bytes]) -> None:
-        parts: list[bytes] = []
-        for frame in frames:
-            parts += len(frame).to_bytes(4, "big"), frame
-        self._writer.write(b"".join(parts))
+        self._writer.write(join_frames(frames))
         await self._writer.drain()
 
     def abort(self) -> None:

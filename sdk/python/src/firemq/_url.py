@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from urllib.parse import unquote
 
 from ._errors import InvalidError
+from ._options import check_choices
 
 _PORTS = {"fire": 5673, "fires": 5674, "ws": 15672, "wss": 15671}
 # urlsplit rejects host lists that contain an IPv6 address.
@@ -21,6 +22,8 @@ class Address:
     vhost: str
     user: str
     password: str = field(repr=False)
+    auth: str
+    compression: str
 
     @property
     def secure(self) -> bool:
@@ -42,20 +45,34 @@ def parse_urls(url: str) -> list[Address]:
         raise InvalidError("invalid URL; percent-encode special characters, such as # as %23")
     _, login, hosts, path, query = parts.groups("")
     if scheme in ("ws", "wss"):
-        if query and not re.fullmatch("vhost=[^&]*", query):
-            raise InvalidError(f"the query of a {scheme}:// URL must be a single vhost=name")
-        vhost = query.removeprefix("vhost=").replace("+", " ")
+        parameters = _parse_query(scheme, query, "vhost", "auth", "compression")
+        vhost = parameters.get("vhost", "").replace("+", " ")
         path = "/fire" if path in ("", "/") else path
-    elif query:
-        raise InvalidError(f"a {scheme}:// URL must not have a query; the vhost is its path")
     else:
+        parameters = _parse_query(scheme, query, "auth", "compression")
         vhost, path = path[1:], ""
+    auth = _decode(parameters.get("auth", "plain"))
+    compression = _decode(parameters.get("compression", "none"))
+    check_choices(auth, compression)
     user, _, password = login.partition(":")
     identity = _decode(vhost) or "/", _decode(user) or "guest", _decode(password) or "guest"
     return [
-        Address(scheme, *_parse_host(host, _PORTS[scheme]), path, *identity)
+        Address(scheme, *_parse_host(host, _PORTS[scheme]), path, *identity, auth, compression)
         for host in hosts.split(",")
     ]
+
+
+def _parse_query(scheme: str, query: str, *names: str) -> dict[str, str]:
+    parameters: dict[str, str] = {}
+    for pair in query.split("&") if query else ():
+        name, equals, value = pair.partition("=")
+        if name not in names or name in parameters or not equals:
+            hint = "" if "vhost" in names else "; the vhost is its path"
+            raise InvalidError(
+                f"the query of a {scheme}:// URL can set only {', '.join(names)}, once each{hint}"
+            )
+        parameters[name] = value
+    return parameters
 
 
 def _parse_host(text: str, default_port: int) -> tuple[str, int]:
