@@ -7,6 +7,7 @@ HELM        = 4.2.0
 KUBERNETES  = 1.34
 MINIO       = 2025.01.20
 RCLONE      = 1.73.3
+NODE_ZSTD   = 22.22.3
 NATS_SERVER = v2.15.3
 
 PYTHON     = .cache/venv/.installed
@@ -53,6 +54,12 @@ packaging-deps: .cache/packaging/.installed .cache/bin/kubetypes mosquitto
 .cache/s3/.installed:
 	rm -rf $(@D)
 	micromamba create --quiet --yes --prefix $(CURDIR)/$(@D) --channel conda-forge minio-server=$(MINIO) rclone=$(RCLONE)
+	touch $@
+
+# A Node.js with zstd, for the compression of the TypeScript SDK.
+.cache/node/.installed:
+	rm -rf $(@D)
+	micromamba create --quiet --yes --prefix $(CURDIR)/$(@D) --channel conda-forge nodejs=$(NODE_ZSTD)
 	touch $@
 
 # What examples/run.sh needs.

@@ -93,8 +93,22 @@ var (
 	totalLine  = regexp.MustCompile(`(?m)^\d+ passed, \d+ failed, \d+ skipped$`)
 )
 
-// suite runs all scenarios and reports each as a subtest.
+// suite runs all scenarios. A skipped one fails.
 func suite(t *testing.T, driver, transports string, flags ...string) {
+	t.Helper()
+	runScenarios(t, driver, transports, "", flags...)
+	t.Run("other protocols", func(t *testing.T) { checkOtherProtocols(t, driver) })
+}
+
+// suiteWithoutZstd is suite for a driver whose platform may lack the codec.
+func suiteWithoutZstd(t *testing.T, driver, transports string) {
+	t.Helper()
+	runScenarios(t, driver, transports, "zstd")
+	t.Run("other protocols", func(t *testing.T) { checkOtherProtocols(t, driver) })
+}
+
+// runScenarios reports each scenario as a subtest, except those skipped for the optional feature.
+func runScenarios(t *testing.T, driver, transports, optional string, flags ...string) {
 	t.Helper()
 	status, out := run(t, nil, append(flags, "--driver", driver, "--transport", transports)...)
 	lines := resultLine.FindAllStringSubmatchIndex(out, -1)
@@ -103,6 +117,9 @@ func suite(t *testing.T, driver, transports string, flags ...string) {
 		end := len(out)
 		if i+1 < len(lines) {
 			end = lines[i+1][0]
+		}
+		if result == "skip" && strings.Contains(out[at[0]:end], "the SDK has no "+optional+"\n") {
+			continue
 		}
 		t.Run(name, func(t *testing.T) {
 			if result != "ok" {
@@ -113,7 +130,6 @@ func suite(t *testing.T, driver, transports string, flags ...string) {
 	if status != 0 && !t.Failed() || len(lines) == 0 || !totalLine.MatchString(out) {
 		t.Errorf("status %d\n%s", status, out)
 	}
-	t.Run("other protocols", func(t *testing.T) { checkOtherProtocols(t, driver) })
 }
 
 func TestInteropGoThroughFollower(t *testing.T) {

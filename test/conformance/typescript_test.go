@@ -1,7 +1,11 @@
 package conformance
 
 import (
+	"context"
+	"os/exec"
 	"path/filepath"
+	"regexp"
+	"strings"
 	"testing"
 
 	"github.com/firemq/firemq/test/internal/brokertest"
@@ -10,18 +14,52 @@ import (
 // typeScript is the command of a driver of the TypeScript SDK, which "make deps" builds.
 func typeScript(t *testing.T, driver string) string {
 	t.Helper()
-	built := brokertest.Need(t, "sdk", "ts", "dist", ".built")
-	return `exec node "` + filepath.Join(filepath.Dir(built), "conformance", driver) + `"`
+	return `exec node "` + compiledTypeScript(t, "conformance", driver) + `"`
+}
+
+func compiledTypeScript(t *testing.T, folder, file string) string {
+	t.Helper()
+	return filepath.Join(filepath.Dir(brokertest.Need(t, "sdk", "ts", "dist", ".built")), folder, file)
+}
+
+// nodeTests runs a file of sdk/ts/test, and requires that it skips nothing.
+func nodeTests(t *testing.T, node, file string, args ...string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), suiteLimit)
+	defer cancel()
+	args = append([]string{"--test-reporter=tap", compiledTypeScript(t, "test", file)}, args...)
+	out, err := exec.CommandContext(ctx, node, args...).CombinedOutput()
+	if err != nil || !strings.Contains(string(out), "# skipped 0\n") {
+		t.Errorf("%s: %v\n%s", file, err, out)
+	}
 }
 
 func TestTypeScript(t *testing.T) {
 	t.Parallel()
-	suite(t, typeScript(t, "node.js"), "fire,fires,ws,wss")
+	suiteWithoutZstd(t, typeScript(t, "node.js"), "fire,fires,ws,wss")
+}
+
+func TestTypeScriptWithBroker(t *testing.T) {
+	t.Parallel()
+	nodeTests(t, "node", "broker.js", brokertest.Shared(t).FireURL)
+}
+
+// The other tests use the oldest supported Node.js, which has no zstd.
+func TestInteropTypeScriptZstd(t *testing.T) {
+	t.Parallel()
+	node := filepath.Join(filepath.Dir(brokertest.Need(t, ".cache", "node", ".installed")), "bin", "node")
+	nodeTests(t, node, "zstd.js")
+	_, list := run(t, nil, "--list")
+	var only []string
+	for _, name := range regexp.MustCompile(`(?m)^zstd-\S+`).FindAllString(list, -1) {
+		only = append(only, "--only", name)
+	}
+	runScenarios(t, `exec "`+node+`" "`+compiledTypeScript(t, "conformance", "node.js")+`"`, "fire,wss", "", only...)
 }
 
 // In a page of a headless browser.
 func TestTypeScriptInChromium(t *testing.T) {
 	t.Parallel()
 	brokertest.Need(t, "/usr/bin/chromium")
-	suite(t, typeScript(t, "chromium.js"), "ws")
+	suiteWithoutZstd(t, typeScript(t, "chromium.js"), "ws")
 }

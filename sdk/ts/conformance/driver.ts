@@ -33,6 +33,7 @@ interface Command {
   properties: Record<string, string | number | bigint>;
   headers: ValueMap;
   count: number;
+  stop: "cancel" | "unsubscribe";
   sub: string;
   prefetch: number;
   no_ack: boolean;
@@ -58,11 +59,13 @@ const properties = [
 
 export class Driver {
   readonly #connect: Connect;
+  readonly #features = ["reconnect", "streams", "contract", "workers", "scram"];
   #client: Client | undefined;
   #subscriptions = new Map<string, Subscription>();
   #errors: { code: number; message: string }[] = [];
 
-  constructor(connect: Connect) {
+  constructor(connect: Connect, hasZstd = false) {
+    if (hasZstd) this.#features.push("zstd");
     this.#connect = connect;
   }
 
@@ -96,7 +99,7 @@ export class Driver {
         return { errors };
       }
       case "info":
-        return { name: "firemq-ts", version, lang: "typescript", features: ["reconnect", "streams", "contract"] };
+        return { name: "firemq-ts", version, lang: "typescript", features: this.#features };
     }
     if (this.#client === undefined) throw new ClosedError("not connected");
     return await this.#use(this.#client, c);
@@ -163,6 +166,8 @@ export class Driver {
         return {};
       case "next":
         return await this.#next(c);
+      case "work":
+        return await this.#work(c);
       case "unsubscribe":
         await this.#subscription(c).unsubscribe();
         return {};
@@ -195,6 +200,27 @@ export class Driver {
     const s = this.#subscriptions.get(c.sub);
     if (s === undefined) throw new InvalidError(`no subscription ${c.sub}`);
     return s;
+  }
+
+  async #work(c: Command): Promise<ValueMap> {
+    const s = this.#subscription(c);
+    const stop = new AbortController();
+    const result = { handled: 0, bytes: 0 };
+    const handler = (message: Delivery): void => {
+      result.handled++;
+      result.bytes += message.body.length;
+      if (result.handled === c.count) {
+        if (c.stop === "unsubscribe") void s.unsubscribe();
+        else stop.abort();
+      }
+      message.ack();
+    };
+    try {
+      await s.handle(handler, { signal: stop.signal });
+    } catch (e) {
+      if (e !== stop.signal.reason) throw e;
+    }
+    return result;
   }
 
   async #next(c: Command): Promise<ValueMap> {

@@ -3,13 +3,14 @@ import { type Answer, Connection, Lost, type Request, small } from "./connection
 import { Deque } from "./deque.js";
 import { CancelledError, ClosedError, FireError, FullError, InvalidError, NackedError, ServerError, UnroutableError } from "./errors.js";
 import { beginFrame, endFrame, endHeader, type Fields, type Frame, type Header, Op, ProtocolError } from "./frames.js";
+import { type LoginOptions, loginOptions, usesScram } from "./login.js";
 import { type Body, Delivery, type Message, type PublishOptions, resolveAliases, short, spell, type Spelt } from "./message.js";
 import { FormatError, type ValueMap, Writer } from "./msgpack.js";
 import { checkOffset } from "./offset.js";
 import { Recovery } from "./recovery.js";
 import { type SubscribeOptions, Subscription } from "./subscription.js";
 import { type QueueRecord, Topology } from "./topology.js";
-import type { Dial } from "./transport.js";
+import type { Compress, Dial } from "./transport.js";
 import { type Address, parseURLs } from "./url.js";
 
 export interface ReconnectOptions {
@@ -23,7 +24,7 @@ export interface ReconnectOptions {
   wait?: number | undefined;
 }
 
-export interface ConnectOptions {
+export interface ConnectOptions extends LoginOptions {
   /** Shown to the broker's operators. */
   name?: string | undefined;
   /** The heartbeat to ask for, in seconds; 0 for none. A connection that is silent for two is lost. Default: 30. */
@@ -120,6 +121,7 @@ const maxWaiting = 65_536; // calls that wait for a connection; beyond it they f
 const sweepMillis = 50; // how much later than its deadline a publish may fail
 const maxWindow = 65_536; // of publishAll
 const maxPermitted = 128 << 10; // the largest frame, with its length, that may be published during a pause
+const zstdDeclined = "NOT_IMPLEMENTED - the broker declined zstd, so the connection is uncompressed; upgrade the broker, or see its log";
 const noBytes = new Uint8Array();
 
 /**
@@ -128,6 +130,7 @@ const noBytes = new Uint8Array();
  */
 export class Client {
   readonly #dial: Dial;
+  readonly #compress: Compress | undefined;
   readonly #addresses: readonly Address[];
   #nextAddress = 0;
   #secret: string; // for the next login
@@ -164,13 +167,18 @@ export class Client {
   readonly closed: Promise<FireError | undefined>;
 
   /** Connects, for the entry points of the package. @internal */
-  static async connect(dial: Dial, url: string, options: ConnectOptions): Promise<Client> {
-    const client = new Client(dial, parseURLs(url), options);
+  static async connect(dial: Dial, url: string, options: ConnectOptions, zstd?: Compress): Promise<Client> {
+    const addresses = parseURLs(url).map((address) => ({ ...address, ...loginOptions(options) }));
+    const client = new Client(dial, addresses, options, zstd);
     client.#ready = await client.#attempt(options.signal);
     return client;
   }
 
-  private constructor(dial: Dial, addresses: readonly Address[], options: ConnectOptions) {
+  private constructor(dial: Dial, addresses: readonly Address[], options: ConnectOptions, zstd: Compress | undefined) {
+    if (addresses[0]!.compression === "zstd") {
+      if (zstd === undefined) throw new InvalidError("zstd compression is unavailable in browsers and before Node.js 22.15; use a later Node.js, or remove the option");
+      this.#compress = zstd;
+    }
     this.#dial = dial;
     this.#addresses = addresses;
     this.#secret = addresses[0]!.password;
@@ -519,11 +527,13 @@ export class Client {
   /**
    * Replaces the access token or password with another one of the same user. Reconnections use the new secret,
    * even if the client is disconnected now. If the broker refuses it (403 or 530), the client keeps the previous one.
+   * With SCRAM the password is not sent. The next connection uses and verifies it.
    */
   async updateSecret(secret: string, o: Call = {}): Promise<void> {
     if (typeof secret !== "string") throw new InvalidError("the secret must be a string");
     const previous = this.#secret;
     this.#secret = secret;
+    if (usesScram(this.#addresses[0]!)) return this.#usable();
     try {
       await this.#call("update_secret", () => ({ secret }), o.signal);
     } catch (e) {
@@ -771,7 +781,7 @@ export class Client {
     connection = await Connection.open(
       this.#dial,
       { ...address, password: this.#secret },
-      { name, heartbeat, timeout: Math.ceil(timeout / this.#addresses.length) },
+      { name, heartbeat, timeout: Math.ceil(timeout / this.#addresses.length), compress: this.#compress },
       {
         frame: (f) => this.#frame(f),
         drained: () => this.#pump(),
@@ -787,6 +797,7 @@ export class Client {
       connection.destroy();
       throw this.#over;
     }
+    if (this.#compress !== undefined && !connection.compressed) this.#report(new ServerError(zstdDeclined, 540));
     this.#live = connection;
     this.#base = this.#lastTag;
     return connection;
@@ -842,7 +853,7 @@ export class Client {
         if (this.#over !== undefined) return;
         if (!(e instanceof FireError)) throw e;
         this.#lostBy = e;
-        if ((e.code === 403 || e.code === 530) && e.message !== refusal) {
+        if ([403, 530, 540].includes(e.code) && e.message !== refusal) {
           refusal = e.message;
           this.#report(e);
         }
@@ -885,7 +896,9 @@ export class Client {
   async close(): Promise<void> {
     if (this.#over !== undefined) return;
     const live = this.#live;
-    this.#shut(new ClosedError(), true); // also removes the buffered deliveries from #unacked
+    // #subscriptions lacks the cancelled ones, which can still have a buffer.
+    for (const s of new Set(this.#unacked.values())) if (s !== null) this.#discard(s);
+    this.#shut(new ClosedError(), true);
     await live?.close([...this.#unacked.keys()].map((tag) => tag - this.#base));
   }
 

@@ -1,9 +1,11 @@
 // One connection: hello and welcome, requests and their answers, heartbeats, the goodbye. It knows nothing
 // of publishes and subscriptions but their frames, and does not come back once it is lost.
 import { ClosedError, FireError, FullError, ServerError, TimeoutError } from "./errors.js";
-import { appendFrame, decodeFrame, type Fields, type Frame, type Header, type OpName, ProtocolError, Splitter } from "./frames.js";
+import { appendFrame, decodeFrame, type Fields, type Frame, type Header, maxDelivery, type OpName, ProtocolError, Splitter } from "./frames.js";
+import { usesScram } from "./login.js";
 import { Writer } from "./msgpack.js";
-import { type Dial, highWater, type Transport } from "./transport.js";
+import { Scram, unverified } from "./scram.js";
+import { type Compress, type CompressedTransport, type Dial, highWater, type Transport } from "./transport.js";
 import type { Address } from "./url.js";
 import { version } from "./version.js";
 
@@ -37,6 +39,7 @@ export interface Hello {
   readonly name: string;
   readonly heartbeat: number; // seconds, 0 for none
   readonly timeout: number; // milliseconds until welcome
+  readonly compress: Compress | undefined; // set to ask for zstd
 }
 
 const maxRequests = 65_536; // that wait for an answer; beyond it the caller gets a FullError
@@ -51,7 +54,11 @@ export function small(n: number | bigint): number {
 }
 
 export class Connection {
-  readonly #transport: Transport;
+  readonly #socket: Transport;
+  #transport: Transport; // #socket, or #compressed once it is negotiated
+  #compressed: CompressedTransport | undefined;
+  readonly #compress: Compress | undefined;
+  readonly #scram: Scram | undefined;
   readonly #handler: Handler;
   readonly #splitter = new Splitter();
   readonly #writer = new Writer();
@@ -93,25 +100,38 @@ export class Connection {
   private constructor(dial: Dial, address: Address, hello: Hello, handler: Handler, opening: { resolve: () => void; reject: (e: FireError) => void }) {
     this.#handler = handler;
     this.#opening = opening;
-    this.#transport = dial(address, {
+    this.#compress = hello.compress;
+    if (usesScram(address)) this.#scram = new Scram(address.auth!, address.user, address.password);
+    this.#transport = this.#socket = dial(address, {
       opened: () => {
         const client: Record<string, string> = { name: "firemq-ts", version, lang: language };
         if (hello.name !== "") client["connection_name"] = hello.name;
+        const caps = ["streams", "release", "flow-permits", "stream-id", "utf8"];
+        if (this.#scram !== undefined) caps.push("scram");
+        if (this.#compress !== undefined) caps.push("zstd");
         this.send("hello", {
           ver: 1,
           vhost: address.vhost,
-          auth: { mech: "plain", user: address.user, pass: address.password },
+          auth: this.#scram?.hello ?? { mech: "plain", user: address.user, pass: address.password },
           heartbeat: hello.heartbeat,
           client,
-          caps: ["streams", "release", "flow-permits", "stream-id", "utf8"],
+          caps,
+          max_delivery: maxDelivery,
         });
       },
       received: (bytes) => this.#guarded(() => this.#receive(bytes)),
-      drained: () => {
-        if (this.#over === undefined) this.#guarded(() => handler.drained());
+      drained: () => this.#drained(),
+      closed: (reason, cause) => {
+        const fail = (): void => this.#fail(new ClosedError(reason, cause));
+        // The last frames can contain confirms, or the broker's reason.
+        if (this.#compressed === undefined) fail();
+        else this.#compressed.afterInput(fail);
       },
-      closed: (reason, cause) => this.#fail(new ClosedError(reason, cause)),
     });
+  }
+
+  get compressed(): boolean {
+    return this.#compressed !== undefined;
   }
 
   /** The longest frame that the broker takes. */
@@ -203,19 +223,32 @@ export class Connection {
     try {
       work();
     } catch (e) {
-      if (!(e instanceof ProtocolError)) throw e;
-      this.#fail(new ClosedError(`protocol violation by the broker: ${e.message}`, e));
+      this.#violated(e);
     }
+  }
+
+  #violated(e: unknown): void {
+    if (!(e instanceof ProtocolError)) throw e;
+    this.#fail(new ClosedError(`protocol violation by the broker: ${e.message}`, e));
+  }
+
+  #drained(): void {
+    if (this.#over === undefined) this.#guarded(() => this.#handler.drained());
   }
 
   #receive(bytes: Uint8Array): void {
     this.#silentBeats = 0;
-    if (this.stream) {
-      this.#splitter.push(bytes, (frame) => this.#frame(frame));
+    if (this.#socket.stream) {
+      this.#splitter.push(bytes, (frame) => this.#arrived(frame));
       return;
     }
     if (bytes.length > this.#splitter.limit) throw new ProtocolError(`a frame of ${bytes.length} bytes, with a limit of ${this.#splitter.limit}`);
-    this.#frame(bytes);
+    this.#arrived(bytes);
+  }
+
+  #arrived(frame: Uint8Array): void {
+    if (this.#compressed === undefined) this.#frame(frame);
+    else this.#compressed.receive(frame);
   }
 
   #frame(bytes: Uint8Array): void {
@@ -225,6 +258,8 @@ export class Connection {
     switch (frame.op) {
       case "welcome":
         return this.#welcomed(frame.header);
+      case "auth":
+        return this.#challenged(frame.header.data);
       case "ping":
         return this.send("pong", {});
       case "pong":
@@ -249,11 +284,27 @@ export class Connection {
     }
   }
 
+  #challenged(challenge: string): void {
+    if (this.#welcome !== undefined) return;
+    this.#scram?.respond(challenge).then(
+      (data) => this.send("auth", { data }),
+      (e: unknown) => this.#fail(e instanceof FireError ? e : new ClosedError("cannot compute the SCRAM proof", e)),
+    );
+  }
+
   #welcomed(welcome: Header<"welcome">): void {
     if (this.#welcome !== undefined) throw new ProtocolError("a second welcome");
     if (welcome.ver !== 1) throw new ProtocolError(`the broker speaks version ${welcome.ver}`);
+    if (this.#scram?.verify(welcome.auth) === false) return this.#fail(unverified());
     this.#welcome = welcome;
-    this.#splitter.limit = this.maxFrame;
+    this.#splitter.limit = Math.max(this.maxFrame, maxDelivery);
+    if (this.#compress !== undefined && welcome.caps.includes("zstd")) {
+      this.#transport = this.#compressed = this.#compress(
+        this.#socket,
+        { frame: (frame) => this.#frame(frame), drained: () => this.#drained(), failed: (e) => this.#violated(e) },
+        this.#splitter.limit,
+      );
+    }
     const h = this.heartbeat * 1000;
     if (h > 0) this.#heart = setInterval(() => this.#beat(h), h / 4);
     this.#opening?.resolve();

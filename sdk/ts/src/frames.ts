@@ -12,6 +12,8 @@ export const Op = {
   error: 0x07,
   flow: 0x08,
   update_secret: 0x09,
+  auth: 0x0a,
+  compressed: 0x0b,
   declare_exchange: 0x10,
   delete_exchange: 0x11,
   declare_queue: 0x12,
@@ -45,8 +47,10 @@ const message = { exchange: "str", key: "str", props: "map", headers: "map" } as
 
 /** The header fields of each op. */
 const fields = {
-  hello: { ver: "uint", vhost: "str", auth: "map", heartbeat: "uint", client: "map", caps: "strs" },
-  welcome: { ver: "uint", server: "map", conn_id: "str", heartbeat: "uint", max_frame: "uint", caps: "strs" },
+  hello: { ver: "uint", vhost: "str", auth: "map", heartbeat: "uint", client: "map", caps: "strs", max_delivery: "uint" },
+  welcome: { ver: "uint", server: "map", conn_id: "str", heartbeat: "uint", max_frame: "uint", caps: "strs", auth: "str" },
+  auth: { data: "str" },
+  compressed: {},
   ping: {},
   pong: {},
   close: { code: "uint", msg: "str", release: "bool", held: "uints" },
@@ -98,11 +102,13 @@ export type Fields<N extends OpName> = Partial<Header<N>>;
 /** A frame of an op that version 1 has. The payload aliases what it was read from. */
 export type Frame = { [N in OpName]: { op: N; header: Header<N>; payload: Uint8Array } }[OpName];
 
-const payloads: ReadonlySet<OpName> = new Set<OpName>(["publish", "return", "deliver", "get_ok"]);
+const payloads: ReadonlySet<OpName> = new Set<OpName>(["publish", "return", "deliver", "get_ok", "compressed"]);
 
 const fixed = 5; // op and hlen
 /** The longest frame before welcome. */
 export const limitBeforeWelcome = 65_536;
+/** The longest delivery that the client accepts. It covers the largest message of any protocol. */
+export const maxDelivery = 576 << 20;
 /** The longest header that a broker takes from a client. */
 export const maxHeader = 131_072;
 /** The longest name, key, string property or header name, in bytes of UTF-8. */
@@ -233,6 +239,10 @@ export class Splitter {
   #kept: Uint8Array[] = []; // the beginning of a frame, in pieces
   #size = 0; // of kept
   #need = 4; // bytes that kept must have before there is anything to do
+
+  get incomplete(): boolean {
+    return this.#size > 0;
+  }
 
   /** Passes each whole frame, without its length, to take; it aliases chunk and is to be used at once. */
   push(chunk: Uint8Array, take: (frame: Uint8Array) => void): void {

@@ -3,11 +3,16 @@ import type { ConnectionOptions } from "node:tls";
 import { WebSocket } from "ws";
 
 import { Client, type ConnectOptions } from "./client.js";
+import { maxDelivery } from "./frames.js";
 import { StreamTransport } from "./stream.js";
 import type { Dial } from "./transport.js";
 import { type Socket, socketURL, WebSocketTransport } from "./websocket.js";
+import { zstd } from "./zstd.js";
 
 export * from "./shared.js";
+
+// The largest delivery may arrive in pieces of 1 KiB.
+const webSocketLimits = { maxPayload: maxDelivery, maxFragments: maxDelivery >> 10, maxBufferedChunks: maxDelivery >> 10 };
 
 export interface NodeConnectOptions extends ConnectOptions {
   /** For fires:// and wss://, such as { ca: readFileSync("ca.pem") }. */
@@ -25,9 +30,8 @@ export interface NodeConnectOptions extends ConnectOptions {
 export function connect(url: string, options: NodeConnectOptions = {}): Promise<Client> {
   const dial: Dial = (address, receiver) => {
     if (address.scheme === "fire" || address.scheme === "fires") return new StreamTransport(address, receiver, options.tls);
-    // The largest frame is agreed on later; the connection checks it.
-    const socket = new WebSocket(socketURL(address), { ...options.tls, perMessageDeflate: false, maxPayload: 0 });
+    const socket = new WebSocket(socketURL(address), { ...options.tls, perMessageDeflate: false, ...webSocketLimits });
     return new WebSocketTransport(socket as Socket, receiver, () => socket.terminate());
   };
-  return Client.connect(dial, url, options);
+  return Client.connect(dial, url, options, zstd);
 }

@@ -21,6 +21,7 @@ export {
   TimeoutError,
   UnroutableError,
 } from "./errors.js";
+export type { LoginOptions } from "./login.js";
 export { type Body, Delivery, type Message, type Properties, type PublishOptions } from "./message.js";
 export type { Value, ValueMap } from "./msgpack.js";
 export type { Offset } from "./offset.js";

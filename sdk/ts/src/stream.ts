@@ -63,6 +63,14 @@ export class StreamTransport implements Transport {
     this.#length = 0;
   }
 
+  pause(): void {
+    this.#socket.pause();
+  }
+
+  resume(): void {
+    this.#socket.resume();
+  }
+
   end(): void {
     this.#send();
     this.#silence();

@@ -37,13 +37,14 @@ export interface Supply {
 
 const defaultPrefetch = 100;
 // Awaiting a buffered message runs no I/O. After this long, a receiver waits for the event loop, so that the
-// acks and heartbeats of a synchronous handler are sent.
-const yieldMillis = 20;
+// acks and heartbeats of a synchronous handler are sent, and signal listeners run. Browsers have no signals.
+const yieldMillis = typeof setImmediate === "function" ? 1 : 20;
 
 /** Runs fn in a later turn of the event loop. Browsers delay the timers of a background tab by a second. */
 function afterIO(fn: () => void): void {
   if (typeof setImmediate === "function") {
-    setImmediate(fn);
+    // Only the second one is certain to follow a poll for signals.
+    setImmediate(() => setImmediate(fn));
     return;
   }
   const { port1, port2 } = new MessageChannel();
@@ -133,11 +134,11 @@ export class Subscription implements AsyncIterable<Delivery> {
 
   /** Takes a message, or waits for one and says who waits. */
   #take(waits: (w: Waiter) => void): Promise<Delivery | undefined> {
-    if (this.#buffer.length > 0) {
-      if (this.#end !== undefined || Math.abs(Date.now() - this.#servedAt) < yieldMillis) return Promise.resolve(this.#shift());
-      this.#serveLater();
+    if (this.#end !== undefined && this.#buffer.length === 0) {
+      return this.#end.error === undefined ? Promise.resolve(undefined) : Promise.reject(this.#end.error);
     }
-    if (this.#end !== undefined) return this.#end.error === undefined ? Promise.resolve(undefined) : Promise.reject(this.#end.error);
+    if (this.#serveScheduled || Math.abs(Date.now() - this.#servedAt) >= yieldMillis) this.#serveLater();
+    else if (this.#buffer.length > 0) return Promise.resolve(this.#shift());
     return new Promise((resolve, reject) => {
       const waiter = { resolve, reject };
       this.#waiters.add(waiter);
@@ -150,13 +151,15 @@ export class Subscription implements AsyncIterable<Delivery> {
     return this.#buffer.shift();
   }
 
-  /** Hands buffered messages to the receivers that wait. */
+  /** Hands buffered messages, and then the end, to the receivers that wait. */
   #serve(): void {
     for (const waiter of this.#waiters) {
-      if (this.#buffer.length === 0) return;
+      if (this.#buffer.length === 0 && this.#end === undefined) return;
       this.#waiters.delete(waiter);
       this.#servedAt = Date.now();
-      waiter.resolve(this.#shift());
+      if (this.#buffer.length > 0) waiter.resolve(this.#shift());
+      else if (this.#end?.error === undefined) waiter.resolve(undefined);
+      else waiter.reject(this.#end.error);
     }
   }
 
@@ -231,6 +234,7 @@ export class Subscription implements AsyncIterable<Delivery> {
    */
   async unsubscribe({ signal }: { signal?: AbortSignal | undefined } = {}): Promise<void> {
     if (this.#end === undefined) await this.#supply.unsubscribe(this, signal);
+    else this.#supply.giveBack(this.discard()); // a cancellation by the broker keeps the buffer
   }
 
   // What is below is for the package alone.
@@ -280,7 +284,7 @@ export class Subscription implements AsyncIterable<Delivery> {
     }
     if (this.#end !== undefined) return this.#supply.giveBack([d]);
     this.#buffer.push(d);
-    this.#serve();
+    if (!this.#serveScheduled) this.#serve();
   }
 
   /** A delivery was settled or, with noAck, received. @internal */
@@ -305,10 +309,5 @@ export class Subscription implements AsyncIterable<Delivery> {
     this.#end = { error, own };
     if (!(error instanceof CancelledError)) this.#supply.giveBack(this.discard());
     this.#serve();
-    for (const waiter of this.#waiters) {
-      if (error === undefined) waiter.resolve(undefined);
-      else waiter.reject(error);
-    }
-    this.#waiters.clear();
   }
 }

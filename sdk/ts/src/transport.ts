@@ -9,6 +9,9 @@ export interface Transport {
   write(bytes: Uint8Array): void;
   /** Bytes that were written and have not left. */
   readonly buffered: number;
+  /** Stops reading until resume. Browsers cannot. */
+  pause?(): void;
+  resume?(): void;
   /** Closes once everything has left. Nothing is reported after it. */
   end(): void;
   /** Closes at once. Nothing is reported after it. */
@@ -28,6 +31,24 @@ export interface Receiver {
 }
 
 export type Dial = (address: Address, receiver: Receiver) => Transport;
+
+/** Wraps a transport after welcome, and compresses the frames that are written to it. */
+export interface CompressedTransport extends Transport {
+  /** Takes each incoming frame, without its length. */
+  receive(frame: Uint8Array): void;
+  /** Calls fn once the receiver has all frames that have arrived. */
+  afterInput(fn: () => void): void;
+}
+
+export interface FrameReceiver {
+  /** An expanded or uncompressed frame, without its length. */
+  frame(frame: Uint8Array): void;
+  drained(): void;
+  /** The input is invalid, or frame has thrown. The receiver must destroy the transport. */
+  failed(error: unknown): void;
+}
+
+export type Compress = (inner: Transport, receiver: FrameReceiver, frameLimit: number) => CompressedTransport;
 
 /** Publishes wait while a transport buffers more than this. */
 export const highWater = 1 << 20;

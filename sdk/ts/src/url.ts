@@ -1,8 +1,9 @@
 // Connection URLs.
 import { InvalidError } from "./errors.js";
+import { type LoginOptions, loginOptions } from "./login.js";
 
 /** Where to connect, and as whom. */
-export interface Address {
+export interface Address extends Readonly<LoginOptions> {
   readonly scheme: "fire" | "fires" | "ws" | "wss";
   readonly host: string; // an IPv6 address without its brackets
   readonly port: number;
@@ -27,7 +28,7 @@ const shape = /^([a-z][a-z0-9+.-]*):\/\/(?:([^/?#@]*)@)?(\[[0-9a-f:.]+\]|[^/?#@:
  *     wss://user:password@host:15671/fire?vhost=v  over WebSocket and TLS
  *
  * User and password default to guest, the port to the one above, the path of a WebSocket to /fire and the
- * vhost to "/". Errors never contain the password.
+ * vhost to "/". The query can also set auth and compression. Errors never contain the password.
  */
 export function parseURL(url: string): Address {
   const parts = shape.exec(url);
@@ -49,6 +50,7 @@ export function parseURL(url: string): Address {
   }
   const [user, password] = credentials(login ?? "");
   const webSocket = scheme === "ws" || scheme === "wss";
+  const parameters = parseQuery(scheme, query, webSocket);
   return {
     scheme,
     host: host.replace(/^\[|\]$/g, ""),
@@ -56,7 +58,8 @@ export function parseURL(url: string): Address {
     path: !webSocket ? "" : path === "" || path === "/" ? "/fire" : path,
     user: user === "" ? "guest" : user,
     password: password === "" ? "guest" : password,
-    vhost: (webSocket ? vhostOfQuery(scheme, query) : vhostOfPath(scheme, path, query)) || "/",
+    vhost: (webSocket ? parameters["vhost"] : decoded(path.slice(1))) || "/",
+    ...loginOptions(parameters),
   };
 }
 
@@ -75,17 +78,17 @@ function credentials(login: string): [string, string] {
   return colon < 0 ? [decoded(login), ""] : [decoded(login.slice(0, colon)), decoded(login.slice(colon + 1))];
 }
 
-function vhostOfPath(scheme: string, path: string, query: string): string {
-  if (query !== "") throw new InvalidError(`a ${scheme}:// URL must not have a query: the vhost is its path`);
-  return decoded(path.slice(1));
-}
-
-function vhostOfQuery(scheme: string, query: string): string {
-  const parameters = [...new URLSearchParams(query)];
-  if (parameters.length > 1 || (parameters.length === 1 && parameters[0]![0] !== "vhost")) {
-    throw new InvalidError(`the query of a ${scheme}:// URL must be a single vhost=name`);
+function parseQuery(scheme: string, query: string, webSocket: boolean): Record<string, string> {
+  const names = webSocket ? ["vhost", "auth", "compression"] : ["auth", "compression"];
+  const parameters: Record<string, string> = {};
+  for (const [name, value] of new URLSearchParams(query)) {
+    if (!names.includes(name) || name in parameters) {
+      const hint = webSocket ? "" : "; the vhost is its path";
+      throw new InvalidError(`the query of a ${scheme}:// URL can set only ${names.join(", ")}, once each${hint}`);
+    }
+    parameters[name] = value;
   }
-  return parameters[0]?.[1] ?? "";
+  return parameters;
 }
 
 function decoded(s: string): string {

@@ -11,6 +11,8 @@ export interface Socket {
   onerror: ((event: { message?: string }) => void) | null;
   onclose: ((event: { code: number; reason: string }) => void) | null;
   send(bytes: Uint8Array): void;
+  pause?(): void;
+  resume?(): void;
   close(code?: number): void;
 }
 
@@ -57,6 +59,14 @@ export class WebSocketTransport implements Transport {
   write(bytes: Uint8Array): void {
     this.#socket.send(bytes);
     if (this.#poll === undefined && this.buffered >= highWater) this.#watch();
+  }
+
+  pause(): void {
+    this.#socket.pause?.();
+  }
+
+  resume(): void {
+    this.#socket.resume?.();
   }
 
   end(): void {

@@ -745,3 +745,23 @@ test("an error without a callback is logged", async (t) => {
   await p.settled();
   assert.deepEqual(warn.mock.calls[0]?.arguments, ["firemq:", "unknown delivery tag"]);
 });
+
+for (const how of ["unsubscribe", "close"]) {
+  test(`${how} releases the buffer of a cancelled subscription`, async (t) => {
+    const { c, p } = await connected(t);
+    const subscribing = c.subscribe("q");
+    await p.grant("subscribe");
+    const s = await subscribing;
+    p.deliver(1, "a");
+    p.send("cancelled", { sub: 1, code: 403, msg: "ACCESS_REFUSED" });
+    await p.settled();
+    if (how === "close") {
+      void c.close();
+      assert.deepEqual((await p.expect("close")).header.held, []);
+    } else {
+      await s.unsubscribe();
+      assert.ok((await p.expect("nack")).header.unseen);
+    }
+    await assert.rejects(s.receive(), CancelledError);
+  });
+}
