@@ -1,6 +1,7 @@
 // The C SDK's driver for the conformance suite. spec/conformance.md describes its protocol.
 
 #include "convert.h"
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -249,6 +250,45 @@ static void op_next(void) {
   firemq_error_free(error);
 }
 
+static volatile sig_atomic_t stopping;
+
+static void stop(int number) {
+  stopping = number;
+}
+
+// C has no cancellation of its own, so "cancel" is the signal flag of docs/sdk-bindings.md.
+static void op_work(void) {
+  const firemq_subscription *subscription = find_subscription().handle;
+  uint64_t handled = 0;
+  uint64_t bytes = 0;
+  stopping = 0;
+  signal(SIGUSR1, stop);
+  while (!stopping) {
+    firemq_message *message;
+    firemq_message_view view;
+    firemq_error *error = firemq_wait(firemq_next(subscription, &message), FIREMQ_FOREVER);
+    if (error && error->kind == FIREMQ_ERROR_UNSUBSCRIBED) {
+      firemq_error_free(error);
+      break;
+    }
+    if (!check(error) || !check(firemq_message_read(message, &view))) {
+      break;
+    }
+    bytes += view.body.len;
+    if (++handled == UINT("count")) {
+      if (is("stop", "cancel")) {
+        raise(SIGUSR1);
+      } else {
+        complete(firemq_unsubscribe(subscription));
+      }
+    }
+    check(firemq_message_ack(message, false));
+    firemq_message_free(message);
+  }
+  set_uint("handled", handled);
+  set_uint("bytes", bytes);
+}
+
 static void run(void) {
   uint64_t count = 0;
   firemq_message *message = NULL;
@@ -256,7 +296,7 @@ static void run(void) {
     set("name", json_string("firemq-c"));
     set("version", json_string(firemq_version()));
     set("lang", json_string("c"));
-    set("features", json_pack("[sss]", "reconnect", "streams", "contract"));
+    set("features", json_pack("[ssssss]", "reconnect", "streams", "contract", "workers", "scram", "zstd"));
   } else if (is("op", "connect")) {
     op_connect();
   } else if (is("op", "errors")) {
@@ -293,6 +333,8 @@ static void run(void) {
     complete(firemq_commit_offset(client, STR("queue"), STR("name"), UINT("offset")));
   } else if (is("op", "next")) {
     op_next();
+  } else if (is("op", "work")) {
+    op_work();
   } else if (is("op", "unsubscribe")) {
     complete(firemq_unsubscribe(find_subscription().handle));
   } else if (is("op", "ack")) {

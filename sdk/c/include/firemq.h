@@ -28,6 +28,10 @@
 //   One library thread runs all connections and callbacks. It blocks all signals. A callback may
 //   start calls, but must not block, throw or longjmp. Do not unload the library after a call.
 //   After fork, the parent's handles return FIREMQ_ERROR_INVALID in the child. Connect again.
+//
+// Signals
+//   The library installs no handler, and a signal does not end firemq_wait. No function is
+//   async-signal-safe. Set a flag in the handler, and check it before each firemq_next.
 
 #ifndef FIREMQ_H
 #define FIREMQ_H
@@ -355,6 +359,7 @@ void firemq_call_free(struct firemq_call *call);
 struct firemq_aborter *firemq_call_aborter(const struct firemq_call *call);
 
 // Completes the call with FIREMQ_ERROR_ABORTED, unless it has a result first. NULL does nothing.
+// To stop a worker, use firemq_unsubscribe: a buffered message is a result that comes first.
 void firemq_abort(const struct firemq_aborter *aborter);
 
 void firemq_aborter_free(struct firemq_aborter *aborter);
@@ -408,6 +413,12 @@ struct firemq_call *firemq_subscribe_stream(const struct firemq_client *client,
 struct firemq_call *firemq_next(const struct firemq_subscription *subscription,
                                 struct firemq_message **message);
 
+// Like firemq_next, but takes a message only if one is buffered, and the call is then ready at
+// once. Otherwise the call completes with NULL when it is time to poll again. A worker that stops
+// during the wait therefore holds no delivery that would count toward a delivery limit.
+struct firemq_call *firemq_poll(const struct firemq_subscription *subscription,
+                                struct firemq_message **message);
+
 // Ends the subscription and requeues its buffered messages. With `no_ack`, firemq_next still
 // returns them. Messages already returned can still be settled.
 struct firemq_call *firemq_unsubscribe(const struct firemq_subscription *subscription);
@@ -416,7 +427,7 @@ struct firemq_call *firemq_unsubscribe(const struct firemq_subscription *subscri
 struct firemq_error *firemq_subscription_queue(const struct firemq_subscription *subscription,
                                                struct firemq_str *queue);
 
-// Unsubscribes in the background, once no firemq_next is pending.
+// Unsubscribes in the background, once no firemq_next or firemq_poll is pending.
 void firemq_subscription_free(struct firemq_subscription *subscription);
 
 // Fetches one message. The result is NULL if the queue is empty.

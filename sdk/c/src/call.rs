@@ -116,6 +116,7 @@ pub unsafe extern "C" fn firemq_call_aborter(call: *const firemq_call) -> *mut f
 }
 
 /// Completes the call with FIREMQ_ERROR_ABORTED, unless it has a result first. NULL does nothing.
+/// To stop a worker, use firemq_unsubscribe: a buffered message is a result that comes first.
 #[no_mangle]
 pub unsafe extern "C" fn firemq_abort(aborter: *const firemq_aborter) {
     drop(catch(|| handle::get(aborter).map(|aborter| aborter.0.notify_one())));

@@ -1,12 +1,12 @@
 //! Subscriptions to queues and streams.
 
-use std::future::poll_fn;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{ready, Context, Poll, Waker};
+use std::task::{ready, Context, Poll, Wake, Waker};
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::StreamExt;
 use sdk::{Offset, StreamOptions, SubscribeOptions, Subscription};
+use tokio::sync::Notify;
 
 use crate::call::{done, firemq_call, output, run, start, unit};
 use crate::client::{firemq_client, share};
@@ -103,15 +103,41 @@ pub unsafe extern "C" fn firemq_next(
     start(|| {
         let (consumer, out) = (&handle::get(subscription)?.0, Out::required(message)?);
         if let Ok(_turn) = consumer.turn.try_lock() {
-            if let Poll::Ready(outcome) = consumer.poll(&mut Context::from_waker(Waker::noop())) {
+            if let Poll::Ready(outcome) = consumer.poll() {
                 return outcome.map(|message| done(output(out, || message.export())));
             }
         }
         let consumer = consumer.clone();
         run(async move {
             let _turn = consumer.turn.lock().await;
-            let message = poll_fn(|context| consumer.poll(context)).await?;
-            output(out, || message.export())
+            loop {
+                let changed = consumer.changed.0.notified();
+                match consumer.poll() {
+                    Poll::Ready(outcome) => return outcome.and_then(|message| output(out, || message.export())),
+                    Poll::Pending => changed.await,
+                }
+            }
+        })
+    })
+}
+
+/// Like firemq_next, but takes a message only if one is buffered, and the call is then ready at
+/// once. Otherwise the call completes with NULL when it is time to poll again. A worker that stops
+/// during the wait therefore holds no delivery that would count toward a delivery limit.
+#[no_mangle]
+pub unsafe extern "C" fn firemq_poll(
+    subscription: *const firemq_subscription,
+    message: *mut *mut firemq_message,
+) -> *mut firemq_call {
+    start(|| {
+        let (consumer, out) = (handle::get(subscription)?.0.clone(), Out::required(message)?);
+        run(async move {
+            let changed = consumer.changed.0.notified();
+            if let Poll::Ready(outcome) = consumer.poll() {
+                return outcome.and_then(|message| output(out, || message.export()));
+            }
+            changed.await;
+            output(out, std::ptr::null_mut)
         })
     })
 }
@@ -138,7 +164,7 @@ pub unsafe extern "C" fn firemq_subscription_queue(
     })
 }
 
-/// Unsubscribes in the background, once no firemq_next is pending.
+/// Unsubscribes in the background, once no firemq_next or firemq_poll is pending.
 #[no_mangle]
 pub unsafe extern "C" fn firemq_subscription_free(subscription: *mut firemq_subscription) {
     handle::free(subscription);
@@ -178,12 +204,27 @@ pub unsafe extern "C" fn firemq_commit_offset(
 struct Consumer {
     /// Never locked across an await, so that another thread can unsubscribe during a wait.
     subscription: Mutex<Subscription>,
-    /// A FIFO lock for receivers, because the subscription wakes only the one that polled last.
+    /// A FIFO lock that keeps the calls of firemq_next in order.
     turn: tokio::sync::Mutex<()>,
+    changed: Arc<Changed>,
+    waker: Waker,
+}
+
+/// Wakes all receivers, because the subscription keeps only one waker. A receiver calls `notified`
+/// before it polls, so that it misses no change.
+struct Changed(Notify);
+
+impl Wake for Changed {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_waiters();
+    }
 }
 
 fn export(subscription: Subscription) -> *mut firemq_subscription {
-    handle::new(firemq_subscription(Arc::new(Consumer { subscription: subscription.into(), turn: ().into() })))
+    let changed = Arc::new(Changed(Notify::new()));
+    let waker = changed.clone().into();
+    let consumer = Consumer { subscription: subscription.into(), turn: ().into(), changed, waker };
+    handle::new(firemq_subscription(Arc::new(consumer)))
 }
 
 impl Consumer {
@@ -191,9 +232,9 @@ impl Consumer {
         self.subscription.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn poll(&self, context: &mut Context<'_>) -> Poll<Result<Box<Tagged<firemq_message>>>> {
+    fn poll(&self) -> Poll<Result<Box<Tagged<firemq_message>>>> {
         let mut subscription = self.lock();
-        let message = ready!(subscription.poll_next_unpin(context)).map(message::boxed);
+        let message = ready!(subscription.poll_next_unpin(&mut Context::from_waker(&self.waker))).map(message::boxed);
         Poll::Ready(message.ok_or_else(|| subscription.error().cloned().unwrap_or(sdk::Error::Unsubscribed).into()))
     }
 }

@@ -284,6 +284,25 @@ static void test_events_keep_the_newest(void) {
   FAILS(FIREMQ_ERROR_CLOSED, 0, firemq_next_event(client, &event));
 }
 
+static void test_poll_takes_nothing_while_waiting(void) {
+  firemq_subscription *subscription;
+  firemq_message *message;
+  AWAIT(firemq_declare_queue(client, S("poll"), NULL, NULL));
+  AWAIT(firemq_subscribe(client, S("poll"), NULL, &subscription));
+  firemq_call *waits[] = {firemq_poll(subscription, &message), firemq_poll(subscription, &message)};
+  CHECK(!firemq_ready(waits[0], 0));
+  AWAIT(firemq_publish(client, S(""), S("poll"), S("kept"), NULL));
+  for (int i = 0; i < 2; i++) {
+    AWAIT(waits[i]);
+    CHECK(!message);
+  }
+  OK(firemq_wait(firemq_poll(subscription, &message), 0));
+  consume(message, "kept");
+  AWAIT(firemq_unsubscribe(subscription));
+  FAILS(FIREMQ_ERROR_UNSUBSCRIBED, 0, firemq_poll(subscription, &message));
+  firemq_subscription_free(subscription);
+}
+
 static void test_fork(void) {
   pid_t child = fork();
   CHECK(child >= 0);
@@ -313,6 +332,7 @@ int main(void) {
   test_options_do_not_carry_over();
   test_callbacks_and_aborts();
   test_publisher_keeps_order();
+  test_poll_takes_nothing_while_waiting();
   test_fork();
   test_events_keep_the_newest(); // closes the client
   firemq_client_free(client);
