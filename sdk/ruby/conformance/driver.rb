@@ -21,7 +21,8 @@ class Driver
   end
 
   def op_info
-    { name: 'firemq-ruby', version: FireMQ::VERSION, lang: 'ruby', features: %w[reconnect streams contract] }
+    features = %w[reconnect streams contract workers scram zstd]
+    { name: 'firemq-ruby', version: FireMQ::VERSION, lang: 'ruby', features: }
   end
 
   def op_connect(url:, reconnect:)
@@ -86,6 +87,19 @@ class Driver
     { message: describe(subscription.receive(timeout: timeout_ms / 1000r), no_ack) }
   rescue FireMQ::CancelledError, FireMQ::UnsubscribedError
     { message: nil, cancelled: true }
+  end
+
+  def op_work(sub:, count:, stop:)
+    subscription, = @subscriptions.fetch(sub)
+    trap('USR1') { subscription.unsubscribe }
+    subscription.each_with_object({ handled: 0, bytes: 0 }) do |delivery, result|
+      result[:handled] += 1
+      result[:bytes] += delivery.body.bytesize
+      if result[:handled] == count
+        stop == 'cancel' ? Process.kill('USR1', Process.pid) : subscription.unsubscribe
+      end
+      delivery.ack
+    end
   end
 
   def op_get(queue:, no_ack:)

@@ -46,6 +46,25 @@ class FireMQTest < Minitest::Test
     assert_nil subscription.receive(timeout: 0.01)
   end
 
+  def test_an_interrupted_wait_uses_up_no_delivery_limit
+    @client.declare_queue(name, args: { 'x-queue-type' => 'quorum', 'x-delivery-limit' => 0 })
+    subscription = @client.subscribe(name)
+    reader = waiting_thread { assert_raises(Interrupt) { subscription.receive } }
+    reader.raise(Interrupt)
+    @client.publish('', name, 'kept')
+    reader.join
+    2.times { subscription.unsubscribe }
+    assert_equal 'kept', @client.get(name)&.text
+  end
+
+  def test_an_interrupt_after_taking_a_delivery_keeps_it
+    @client.publish('', @queue, 'kept')
+    subscription = @client.subscribe(@queue)
+    interrupt = TracePoint.new(:call) { Thread.current.raise(Interrupt) }
+    assert_raises(Interrupt) { interrupt.enable(target: @client.method(:delivery)) { subscription.receive } }
+    assert_equal 'kept', subscription.receive(timeout: 0)&.text
+  end
+
   def test_a_signal_interrupts_the_main_thread
     subscription = @client.subscribe(@queue)
     previous = trap('INT', 'DEFAULT')
@@ -70,6 +89,23 @@ class FireMQTest < Minitest::Test
     end
     assert_predicate Process.wait2(child).last, :success?
     assert_equal 'from the child', @client.get(@queue).text
+  end
+
+  def test_a_forked_child_can_leave_inherited_blocks
+    script = <<~RUBY
+      FireMQ.connect(ARGV[0]) do |client|
+        client.publish('', ARGV[1], '')
+        client.subscribe(ARGV[1]) do |job|
+          child = client.publisher { fork }
+          exit 0 unless child
+          abort 'the child failed' unless Process.wait2(child).last.success?
+          job.ack
+          break
+        end
+      end
+    RUBY
+    assert system(RbConfig.ruby, "-I#{__dir__}/../lib", '-rfiremq', '-e', script, URL, @queue)
+    assert_nil @client.get(@queue)
   end
 
   def test_the_garbage_collector_closes_clients

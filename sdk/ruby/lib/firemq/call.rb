@@ -5,17 +5,23 @@ module FireMQ
   module Call
     # Ruby cannot interrupt a native wait. It handles Thread#raise and signals between slices.
     SLICE_MS = 100
+    DEFER = { Object => :never }.freeze
 
     class << self
       # Completes and frees a call, and returns the block's value. The block takes ownership of the
       # call's results. If an interrupt races with success, +salvage+ receives that value.
       def complete(call, timeout, salvage = nil, &results)
-        interrupted = true
+        finished = returned = value = nil
         await(call, timeout)
-        interrupted = false
-        finish(call, timeout, &results)
+        defer_interrupts(salvage) do
+          finished = true
+          value = finish(call, timeout, &results)
+        end
+        returned = true
+        value
       ensure
-        abandon(call, salvage, &results) if interrupted
+        value = abandon(call, &results) unless finished
+        salvage&.call(value) if value && !returned
       end
 
       # Returns whether the call became ready within the timeout.
@@ -31,7 +37,12 @@ module FireMQ
 
       def timed_out(timeout) = TimeoutError.new("timed out after #{timeout} s")
 
+      def now_ms = Process.clock_gettime(Process::CLOCK_MONOTONIC, :float_millisecond)
+
       private
+
+      # Deferring allocates, so calls with nothing to salvage, such as publishes, skip it.
+      def defer_interrupts(needed, &) = needed ? Thread.handle_interrupt(DEFER, &) : yield
 
       def finish(call, timeout)
         error = Native.take_error(Native.firemq_wait(call, 0))
@@ -41,14 +52,9 @@ module FireMQ
         yield if block_given?
       end
 
-      def abandon(call, salvage)
-        return if Native.take_error(Native.firemq_wait(call, 0)) || !block_given?
-
-        value = yield
-        salvage&.call(value)
+      def abandon(call)
+        yield if !Native.take_error(Native.firemq_wait(call, 0)) && block_given?
       end
-
-      def now_ms = Process.clock_gettime(Process::CLOCK_MONOTONIC, :float_millisecond)
     end
   end
   private_constant :Call

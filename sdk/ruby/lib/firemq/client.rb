@@ -15,6 +15,7 @@ module FireMQ
     def initialize(url, call_timeout: nil, **options)
       Arena.millis(:call_timeout, call_timeout, Arena::COUNT) if call_timeout
       @call_timeout = call_timeout
+      @pid = Process.pid
       @last_tag = 0
       @settled_through = 0
       arena = Arena.new
@@ -43,7 +44,7 @@ module FireMQ
       out = FFI::MemoryPointer.new(:pointer)
       Native.check(Native.firemq_publisher_new(@handle, window, out))
       publisher = Publisher.new(self, Native.own(out, :publisher))
-      block_given? ? yield(publisher).tap { publisher.flush } : publisher
+      block_given? ? yield(publisher).tap { publisher.flush unless inherited? } : publisher
     end
 
     # Returns a Subscription. With a block, yields each delivery instead, and unsubscribes when the
@@ -72,7 +73,7 @@ module FireMQ
       arena = Arena.new
       out = FFI::MemoryPointer.new(:pointer)
       call = Native.firemq_get(@handle, arena.text(queue), no_ack, out)
-      complete(call, ->(unwanted) { unwanted&.nack }) do
+      complete(call, :nack.to_proc) do
         delivery(out.read_pointer, no_ack) unless out.read_pointer.null?
       end
     end
@@ -115,9 +116,14 @@ module FireMQ
     end
 
     # Sends buffered acks and closes the connection. Pending calls raise ClosedError.
-    def close = Call.complete(Native.firemq_close(@handle), nil)
+    # In a forked child it does nothing, because the connection belongs to the parent.
+    def close
+      Call.complete(Native.firemq_close(@handle), nil) unless inherited?
+    end
 
     # :stopdoc:
+
+    def inherited? = @pid != Process.pid
 
     def complete(call, salvage = nil, &) = Call.complete(call, @call_timeout, salvage, &)
 

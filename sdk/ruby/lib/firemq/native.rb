@@ -79,7 +79,7 @@ module FireMQ
       publish: [ptr, str, str, str, ptr], publisher_publish: [ptr, str, str, str, ptr, ptr],
       publisher_new: [ptr, :uint32, ptr], publisher_flush: [ptr], publisher_in_flight: [ptr, ptr],
       subscribe: [ptr, str, ptr, ptr], subscribe_stream: [ptr, str, ptr, ptr, ptr],
-      next: [ptr, ptr], unsubscribe: [ptr], subscription_queue: [ptr, ptr],
+      poll: [ptr, ptr], unsubscribe: [ptr], subscription_queue: [ptr, ptr],
       get: [ptr, str, :bool, ptr], commit_offset: [ptr, str, str, :uint64],
       message_read: [ptr, ptr], ack: [ptr, :uint64, :bool], nack: [ptr, :uint64, :bool, :bool],
       wait: [ptr, :int64]

@@ -49,7 +49,7 @@ module FireMQ
       raise Call.timed_out(timeout) unless Call.await(@call, timeout)
 
       # An interrupt between these steps would free the call twice or lose its error.
-      Thread.handle_interrupt(Object => :never) do
+      Thread.handle_interrupt(Call::DEFER) do
         @call.autorelease = false
         @error = Native.take_error(Native.firemq_wait(@call, 0))
         @call = nil

@@ -9,7 +9,7 @@ module FireMQ
       @client = client
       @handle = handle
       @no_ack = no_ack
-      # Deliveries that arrived while #receive was being interrupted.
+      # Deliveries that #receive had taken when it was interrupted.
       @salvaged = []
       @salvage = @salvaged.method(:push)
     end
@@ -20,13 +20,10 @@ module FireMQ
     # Returns the next delivery, or nil after +timeout+. Raises UnsubscribedError, CancelledError or
     # ClosedError when the subscription has ended.
     def receive(timeout: nil)
-      salvaged = @salvaged.shift
-      return salvaged if salvaged
-
-      out = FFI::MemoryPointer.new(:pointer)
-      Call.complete(Native.firemq_next(@handle, out), timeout, @salvage) do
-        @client.delivery(out.read_pointer, @no_ack)
-      end
+      deadline = Call.now_ms + (timeout * 1000) if timeout
+      delivery = @salvaged.shift
+      delivery = poll(deadline && ((deadline - Call.now_ms) / 1000)) until delivery
+      delivery
     rescue TimeoutError
       nil
     end
@@ -42,7 +39,10 @@ module FireMQ
     end
 
     # Requeues buffered messages. With +no_ack+ they can still be received.
+    # A trap handler can call it. In a forked child it does nothing.
     def unsubscribe
+      return if @client.inherited?
+
       @client.complete(Native.firemq_unsubscribe(@handle))
       @salvaged.slice!(0..).each(&:nack) unless @no_ack
       nil
@@ -51,6 +51,15 @@ module FireMQ
     end
 
     private
+
+    # A wait takes no message, so an interrupted wait uses up no delivery limit.
+    def poll(timeout)
+      out = FFI::MemoryPointer.new(:pointer)
+      Call.complete(Native.firemq_poll(@handle, out), timeout, @salvage) do
+        message = out.read_pointer
+        @client.delivery(message, @no_ack) unless message.null?
+      end
+    end
 
     def receive_until_unsubscribed
       receive
