@@ -36,7 +36,7 @@ class Driver {
   Future<Json> run(Json c) async {
     switch (c['op']) {
       case 'info':
-        const features = ['reconnect', 'streams', 'contract'];
+        const features = ['reconnect', 'streams', 'contract', 'workers', 'scram', 'zstd'];
         return {'name': 'firemq', 'version': libraryVersion, 'lang': 'dart', 'features': features};
       case 'connect':
         await client?.close();
@@ -116,6 +116,8 @@ class Driver {
         await connected.commitOffset(c.get('queue'), c.get('name'), c.get('offset'));
       case 'next':
         return next(c);
+      case 'work':
+        return work(c);
       case 'unsubscribe':
         await subscription(c).source.unsubscribe();
       case 'ack':
@@ -144,6 +146,28 @@ class Driver {
       if (error.kind != .timeout && error.kind != .cancelled) rethrow;
       return {'message': null, if (error.kind == .cancelled) 'cancelled': true};
     }
+  }
+
+  Future<Json> work(Json c) async {
+    final source = subscription(c).source;
+    final done = Completer<void>();
+    final listener = source.listen(
+      null,
+      onDone: done.complete,
+      onError: done.completeError,
+      cancelOnError: true,
+    );
+    var handled = 0;
+    var bytes = 0;
+    listener.onData((message) {
+      bytes += message.body.length;
+      if (++handled == c['count']) {
+        c['stop'] == 'cancel' ? done.complete(listener.cancel()) : source.unsubscribe().ignore();
+      }
+      message.ack();
+    });
+    await done.future;
+    return {'handled': handled, 'bytes': bytes};
   }
 
   Future<int> publishMany(Json c) async {

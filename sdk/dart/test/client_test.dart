@@ -41,7 +41,9 @@ final tests = <String, Future<void> Function(Client client, String queue)>{
     await listener.cancel();
     await ready(client, queue, 8);
   },
-  'a message that arrives during a pause is requeued on cancel': (client, queue) async {
+  'a message that arrives during a pause is released on cancel': (client, queue) async {
+    await client.deleteQueue(queue);
+    await client.declareQueue(queue, args: {'x-queue-type': 'quorum', 'x-delivery-limit': 0});
     final listener = (await client.subscribe(queue)).listen((_) => throw StateError('delivered'));
     await ready(client, queue, 0); // the stream is waiting for a message by now
     listener.pause();
@@ -49,6 +51,26 @@ final tests = <String, Future<void> Function(Client client, String queue)>{
     await ready(client, queue, 0);
     await listener.cancel();
     await ready(client, queue, 1);
+  },
+  'an event during a synchronous handler precedes the next message': (client, queue) async {
+    await fill(client, queue, 10);
+    for (final asStream in [true, false]) {
+      final subscription = await client.subscribe(queue);
+      await ready(client, queue, 0);
+      var handled = 0;
+      bool handle(Message? message) {
+        if (message == null) return false;
+        if (++handled == 1) Timer.run(() => subscription.unsubscribe().ignore());
+        sleep(const Duration(milliseconds: 2)); // the handler's work
+        message.ack();
+        return true;
+      }
+
+      if (asStream) await subscription.forEach(handle);
+      while (handle(await subscription.next())) {}
+      expect(handled, 1);
+    }
+    await ready(client, queue, 8);
   },
   'leaving a loop unsubscribes': (client, queue) async {
     await fill(client, queue, 5);
@@ -96,8 +118,9 @@ final tests = <String, Future<void> Function(Client client, String queue)>{
   },
   'an isolate can end while it waits': (client, queue) async {
     await Isolate.run(() async {
-      final subscription = await (await Client.connect(url)).subscribe(queue);
-      unawaited(subscription.next());
+      final other = await Client.connect(url);
+      unawaited((await other.subscribe(queue)).next());
+      await Future(() {}); // next can yield once before it starts to wait
     });
     await fill(client, queue, 1); // completes the call of the ended isolate
     await ready(client, queue, 1);
@@ -166,4 +189,4 @@ Future<void> fill(Client client, String queue, int count) =>
 
 /// Waits until the queue has [count] ready messages.
 Future<void> ready(Client client, String queue, int count) =>
-    Future.doWhile(() async => (await client.declareQueue(queue)).messages != count);
+    Future.doWhile(() async => (await client.declareQueue(queue, passive: true)).messages != count);

@@ -5,6 +5,21 @@ part of '../firemq.dart';
 const _callsPerTurn = 64;
 var _calls = 0;
 
+final _sinceTurn = Stopwatch()..start();
+Future<void>? _nextTurn;
+
+/// Runs the event loop once per millisecond. A receiver awaits it before taking a message, so that
+/// a signal during a synchronous handler takes effect first. Sharing the future keeps call order.
+Future<void>? _yieldIfDue() {
+  if (_sinceTurn.elapsedMilliseconds == 0) return null;
+  return _nextTurn ??= Zone.root.run(
+    () => Future(() {
+      _nextTurn = null;
+      _sinceTurn.reset();
+    }),
+  );
+}
+
 /// Starts an operation, waits for it, and converts its output with [read]. The library copies the
 /// arguments, and keeps alive what a pending call needs even if its handle is finalized.
 Future<R> _query<T extends NativeType, R>(
@@ -22,12 +37,17 @@ Future<R> _query<T extends NativeType, R>(
   }
 }
 
-/// Starts an operation and waits for it. The port keeps the isolate alive only during the wait.
+/// Starts an operation and waits for it.
 Future<void> _run(c.Call Function(_Arena arena) start, {Duration? timeout}) async {
   final call = _Arena.scope(start);
   if (++_calls % _callsPerTurn != 0 && c.firemq_ready(call, 0)) {
     return _check(c.firemq_wait(call, 0));
   }
+  return _finish(call, timeout: timeout);
+}
+
+/// The port keeps the isolate alive only during the wait.
+Future<void> _finish(c.Call call, {Duration? timeout}) async {
   final error = Completer<int>();
   final port = RawReceivePort(error.complete, 'firemq');
   try {
@@ -57,12 +77,10 @@ Future<T?> _nullOn<T>(ErrorKind kind, Future<T> call) async {
   }
 }
 
-/// A stream that calls [next] only while its listener is not paused, and ends on null or an error.
-/// A value that arrives too late for a cancelled listener goes to [discard].
+/// A stream that calls [step] only while its listener is not paused, and ends on false or an error.
 Stream<T> _pull<T extends Object>(
-  Future<T?> Function() next, {
+  Future<bool> Function(Sink<T> sink) step, {
   Future<void> Function()? onCancel,
-  void Function(T value)? discard,
 }) {
   // Synchronous delivery lets the listener pause before the next value is requested.
   final controller = StreamController<T>(sync: true);
@@ -74,13 +92,6 @@ Stream<T> _pull<T extends Object>(
     resumed = Completer();
   }
 
-  Future<bool> listening() async {
-    while (controller.isPaused) {
-      await resumed.future;
-    }
-    return controller.hasListener;
-  }
-
   controller
     ..onResume = wake
     ..onCancel = () {
@@ -89,13 +100,13 @@ Stream<T> _pull<T extends Object>(
     }
     ..onListen = () async {
       try {
-        while (await listening()) {
-          final value = await next();
-          if (value == null) break;
-          while (controller.isPaused) {
+        while (true) {
+          await _yieldIfDue();
+          if (controller.isPaused) {
             await resumed.future;
+          } else if (!controller.hasListener || !await step(controller)) {
+            break;
           }
-          controller.hasListener ? controller.add(value) : discard?.call(value);
         }
         ended = true;
       } on FireException catch (error, trace) {

@@ -78,7 +78,11 @@ final class Client implements Finalizable {
   );
 
   /// The results of [nextEvent], as a single-subscription stream.
-  late final Stream<ClientEvent> events = _pull(nextEvent);
+  late final Stream<ClientEvent> events = _pull((sink) async {
+    final event = await nextEvent();
+    if (event != null) sink.add(event);
+    return event != null;
+  });
 
   /// Waits for an event, or returns null once the client is closed. The client keeps the newest 256
   /// unread events.

@@ -264,6 +264,9 @@ external Call firemq_subscribe_stream(
 external Call firemq_next(Ref subscription, Pointer<Ref> out);
 
 @Native()
+external Call firemq_poll(Ref subscription, Pointer<Ref> out);
+
+@Native()
 external Call firemq_unsubscribe(Ref subscription);
 
 @Native()
