@@ -12,7 +12,7 @@ final class Driver {
     case "info":
       return [
         "name": "FireMQ", "version": .string(libraryVersion), "lang": "swift",
-        "features": ["reconnect", "streams", "contract"],
+        "features": ["reconnect", "streams", "contract", "workers", "scram", "zstd"],
       ]
     case "connect":
       try await client?.close()
@@ -83,6 +83,8 @@ final class Driver {
       try await client.commitOffset(c.number("offset")!, stream: queue, consumerName: name)
     case "next":
       return try await next(c)
+    case "work":
+      return try await Task { try await work(c) }.value
     case "unsubscribe":
       try await subscriptions[c.text("sub")]!.source.unsubscribe()
     case "ack":
@@ -113,6 +115,26 @@ final class Driver {
       return ["message": .null]
     } catch let error as FireError where error.kind == .cancelled {}
     return ["message": .null, "cancelled": true]
+  }
+
+  /// Needs its own task, which it may cancel.
+  private func work(_ c: FieldTable) async throws -> FieldTable {
+    let source = subscriptions[c.text("sub")]!.source
+    let count: Int = c.number("count")!
+    var (handled, bytes) = (0, 0)
+    do {
+      for try await message in source {
+        handled += 1
+        bytes += message.body.count
+        if handled == count && c.text("stop") == "cancel" {
+          withUnsafeCurrentTask { $0?.cancel() }
+        } else if handled == count {
+          try await source.unsubscribe()
+        }
+        try message.ack()
+      }
+    } catch is CancellationError {}
+    return ["handled": .init(handled), "bytes": .init(bytes)]
   }
 
   private func publishMany(_ c: FieldTable, with publisher: Publisher) async throws -> Int {

@@ -54,6 +54,7 @@ extension Client {
 /// subscription or the client closes. Releasing the last copy unsubscribes in the background.
 public struct Subscription: AsyncSequence, AsyncIteratorProtocol, Sendable {
   let handle: Handle
+  let slice = TimeSlice()
 
   /// The queue's name. A reconnection changes a generated name.
   public var queue: String { ownedText { firemq_subscription_queue(handle.pointer, &$0) } }
@@ -65,6 +66,7 @@ public struct Subscription: AsyncSequence, AsyncIteratorProtocol, Sendable {
   /// Waits for one message, or returns nil after `unsubscribe`. A timeout or cancellation loses no
   /// message.
   public func next(timeout: Duration?) async throws -> Message? {
+    await slice.yieldIfDue()
     do {
       let pointer = try await query(timeout: timeout) { firemq_next(handle.pointer, $1) }
       return try Message(taking: pointer)

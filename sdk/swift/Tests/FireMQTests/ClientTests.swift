@@ -47,6 +47,34 @@ final class ClientTests: XCTestCase {
     await fails(.closed) { try await client.get(queue) }
   }
 
+  @available(macOS 15, *)
+  func testABusyWorkerYieldsToTheTaskThatStopsIt() async throws {
+    final class OneThread: TaskExecutor, @unchecked Sendable {
+      let queue = DispatchQueue(label: "worker")
+      func enqueue(_ job: UnownedJob) {
+        queue.async { job.runSynchronously(on: self.asUnownedTaskExecutor()) }
+      }
+    }
+    for _ in 0..<10 { try await client.publish([], key: queue) }
+    let subscription = try await client.subscribe(queue)
+    try await ready(0)
+    let executor = OneThread()
+    let worker = Task(executorPreference: executor) {
+      var handled = 0
+      for try await message in subscription {
+        handled += 1
+        if handled == 1 {
+          Task(executorPreference: executor) { try await subscription.unsubscribe() }
+        }
+        usleep(2000)  // the handler's work
+        try message.ack()
+      }
+      return handled
+    }
+    let handled = try await worker.value
+    XCTAssertEqual(handled, 1)
+  }
+
   func testCloseEndsEveryWait() async throws {
     let subscription = try await client.subscribe(queue)
     let next = Task { try await subscription.next() }

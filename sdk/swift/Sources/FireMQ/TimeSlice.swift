@@ -1,0 +1,19 @@
+import Foundation
+
+/// Taking a buffered message never suspends. Workers with a backlog could thus occupy every thread
+/// of the pool, and starve the task that would stop them.
+final class TimeSlice: @unchecked Sendable {
+  private let lock = NSLock()
+  private var start = ContinuousClock.now
+
+  /// Lets other tasks run once per millisecond.
+  func yieldIfDue() async {
+    let now = ContinuousClock.now
+    let due = lock.withLock {
+      if now - start < .milliseconds(1) { return false }
+      start = now
+      return true
+    }
+    if due { await Task.yield() }
+  }
+}
