@@ -83,19 +83,27 @@ func startForLines(t testing.TB, cmd *exec.Cmd) (lines *bufio.Scanner, stop func
 	}
 }
 
-// runBindingReadme runs the sh blocks of an SDK's README in a copy outside the checkout, and
-// returns their output. files maps the languages of other blocks to their file names.
+// copyBindings copies the C and Ruby SDKs to a new home directory outside the checkout.
 // FIREMQ_BUILD_DIR saves a release build of the library.
-func runBindingReadme(t *testing.T, sdk string, files map[string]string) string {
+func copyBindings(t *testing.T) (dir string, env []string) {
 	t.Helper()
 	brokertest.Need(t, ".cache", "c", ".installed")
-	dir := t.TempDir()
+	dir = t.TempDir()
 	for _, name := range []string{"c", "ruby"} {
 		source := os.DirFS(filepath.Join(brokertest.Root(), "sdk", name))
 		if err := os.CopyFS(filepath.Join(dir, "sdk", name), source); err != nil {
 			t.Fatal(err)
 		}
 	}
+	built := filepath.Join(brokertest.Root(), ".cache", "c", "lib")
+	return dir, []string{"HOME=" + dir, "XDG_DATA_HOME=" + dir, "FIREMQ_BUILD_DIR=" + built}
+}
+
+// runBindingReadme runs the sh blocks of an SDK's README, and returns their output. files maps the
+// languages of other blocks to their file names.
+func runBindingReadme(t *testing.T, sdk string, files map[string]string) string {
+	t.Helper()
+	dir, env := copyBindings(t)
 	readme, err := os.ReadFile(filepath.Join(dir, "sdk", sdk, "README.md"))
 	if err != nil {
 		t.Fatal(err)
@@ -108,12 +116,8 @@ func runBindingReadme(t *testing.T, sdk string, files map[string]string) string 
 			t.Fatal(err)
 		}
 	}
-	cmd := bindingCommand(t, []string{
-		"HOME=" + dir,
-		"XDG_DATA_HOME=" + dir,
-		"FIREMQ_URL=" + brokertest.Start(t, brokertest.Options{}).FireURL,
-		"FIREMQ_BUILD_DIR=" + filepath.Join(brokertest.Root(), ".cache", "c", "lib"),
-	}, "sh", "-ec", script)
+	env = append(env, "FIREMQ_URL="+brokertest.Start(t, brokertest.Options{}).FireURL)
+	cmd := bindingCommand(t, env, "sh", "-ec", script)
 	cmd.Dir = dir
 	return mustSucceed(t, cmd)
 }
