@@ -103,7 +103,7 @@ var scenarios = []scenario{
 	{"worker-cancelled", "a cancelled worker stops after its current message, and the rest returns without a delivery count", "workers", workerStops("cancel")},
 	{"worker-unsubscribed", "a worker whose subscription is closed stops in the same way", "workers", workerStops("unsubscribe")},
 	{"large-delivery", "a message of 128 MiB is received, and the subscription continues", "workers", largeDelivery},
-	{"large-delivery-refused", "a broker that ignores max_delivery cancels the subscription and keeps the message", "workers", largeDeliveryRefused},
+	{"large-delivery-refused", "a broker that ignores max_delivery cancels the subscription, and the buffer returns without a delivery count", "workers", largeDeliveryRefused},
 
 	{"url-parameters", "unknown, empty and repeated parameters are rejected", "scram", urlParameters},
 	{"scram-login", "both mechanisms log in without sending the password, and wrong credentials fail with 403", "scram", scramLogin},

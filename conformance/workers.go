@@ -50,11 +50,24 @@ func (t *tap) editHello(edit func(*wire.Hello)) {
 }
 
 func largeDeliveryRefused(s *scene) {
-	t := s.tap()
-	t.editHello(func(m *wire.Hello) { m.MaxDelivery = 0 })
-	s.do("connect", fields{"url": s.urlThrough(t, "guest:guest@", "")})
+	s.connect()
 	s.limitedQueue(0, 0)
-	s.publishSizes("q", 17<<20)
-	s.cancelled(s.subscribe("q", nil))
-	s.awaitReady("q", 1)
+	s.publishSizes("q", 1, 17<<20)
+	s.do("close", nil)
+	for _, unsubscribes := range []bool{false, true} {
+		t := s.tap()
+		t.editHello(func(m *wire.Hello) { m.MaxDelivery = 0 })
+		t.holdBack(wire.OpCancelled)
+		s.do("connect", fields{"url": s.urlThrough(t, "guest:guest@", "")})
+		sub := s.subscribe("q", nil)
+		s.must(t.await("the cancellation", func() bool { return len(t.held) > 0 }))
+		s.must(t.release())
+		s.awaitReady("q", 1) // the small message is in the client's buffer
+		if unsubscribes {
+			s.do("unsubscribe", fields{"sub": sub})
+			s.awaitReady("q", 2)
+			s.cancelled(sub)
+		}
+		s.do("close", nil)
+	}
 }

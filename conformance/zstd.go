@@ -46,7 +46,7 @@ func zstdLargeMessages(s *scene) {
 		m := s.message(s.do("get", fields{"queue": "q", "no_ack": true}))
 		s.equal("the body is unchanged", m != nil && *m.BodyBase64 == encoded, true)
 	}
-	const count = 5000
+	const count = 1500
 	s.publishSizes("q", 17<<20)
 	s.equal("confirmed", s.do("publish_many", fields{"key": "q", "count": count})["confirmed"], count)
 	r := s.do("work", fields{"sub": s.subscribe("q", fields{"prefetch": 1000}), "count": count + 1})

@@ -160,7 +160,7 @@ func (c *Client) Close() error {
 		c.fail(ErrClosed)
 		return c.gone()
 	default:
-		for _, s := range c.subs {
+		for s := range c.unacked.subscriptions() { // also those that the broker has cancelled
 			s.discard()
 		}
 		c.out = fmq1.AppendRelease(c.out, c.unacked.wireTags(c.base.Load()))

@@ -204,3 +204,14 @@ func (u *unacked) wireTags(base uint64) (tags []uint64) {
 	}
 	return tags
 }
+
+// subscriptions returns those that have an unsettled delivery.
+func (u *unacked) subscriptions() map[*Subscription]struct{} {
+	set := map[*Subscription]struct{}{}
+	for i := range u.n {
+		if s := u.at(i).sub; s != nil {
+			set[s] = struct{}{}
+		}
+	}
+	return set
+}

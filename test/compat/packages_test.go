@@ -75,7 +75,9 @@ profile.dev.debug = 0
 [workspace]
 [dependencies]
 firemq-client = { path = "unpacked" }
-tokio = { version = "1", features = ["macros", "rt-multi-thread"] }
+tokio = { version = "1", features = ["macros", "rt-multi-thread", "signal"] }
+[build-dependencies] # the workspace's features, so that nothing is compiled twice
+cc = { version = "1", features = ["parallel"] }
 `)
 	target := "--target-dir=" + cargoTarget()
 	p.runExamples("unpacked/README.md", "rust", 1, "main.rs", "cargo", "run", "--quiet", "--offline", target)

@@ -42,7 +42,9 @@ edition = "2021"
 
 [dependencies]
 firemq-client = { path = %q }
-tokio = { version = "1", features = ["macros", "rt-multi-thread"] }
+tokio = { version = "1", features = ["macros", "rt-multi-thread", "signal"] }
+[build-dependencies] # the workspace's features, so that nothing is compiled twice
+cc = { version = "1", features = ["parallel"] }
 
 [profile.dev]
 debug = 0

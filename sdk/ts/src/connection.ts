@@ -120,6 +120,7 @@ export class Connection {
         });
       },
       received: (bytes) => this.#guarded(() => this.#receive(bytes)),
+      progressed: () => (this.#silentBeats = 0),
       drained: () => this.#drained(),
       closed: (reason, cause) => {
         const fail = (): void => this.#fail(new ClosedError(reason, cause));

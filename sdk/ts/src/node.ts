@@ -31,6 +31,9 @@ export function connect(url: string, options: NodeConnectOptions = {}): Promise<
   const dial: Dial = (address, receiver) => {
     if (address.scheme === "fire" || address.scheme === "fires") return new StreamTransport(address, receiver, options.tls);
     const socket = new WebSocket(socketURL(address), { ...options.tls, perMessageDeflate: false, ...webSocketLimits });
+    // A large message on a slow link can take longer than the heartbeat timeout. A listener before
+    // "open" would take data from the library.
+    socket.once("upgrade", (response) => socket.once("open", () => response.socket.on("data", () => receiver.progressed())));
     return new WebSocketTransport(socket as Socket, receiver, () => socket.terminate());
   };
   return Client.connect(dial, url, options, zstd);

@@ -24,6 +24,8 @@ export interface Receiver {
   opened(): void;
   /** Bytes of a stream, or one message. They may be overwritten after the call. */
   received(bytes: Uint8Array): void;
+  /** A part of a message has arrived. */
+  progressed(): void;
   /** Fewer bytes are buffered than highWater, after there were more. */
   drained(): void;
   /** It is over; comes once, also when it never opened. */

@@ -171,6 +171,8 @@ class Connection:
         interval = self.welcome["heartbeat"]
         while self._ticks_since_read <= 8:
             await asyncio.sleep(interval / 4)
+            if self._transport.take_progress():
+                self._ticks_since_read = 0
             self._ticks_since_read += 1
             self._ticks_since_write += 1
             if self._ticks_since_write >= 2:

@@ -25,6 +25,9 @@ _READ_SIZE = 256 << 10
 class Transport(Protocol):
     def set_frame_limit(self, limit: int) -> None: ...
 
+    def take_progress(self) -> bool:
+        """Whether input has arrived since the last call, even if read() has not returned."""
+
     async def read(self) -> Iterable[bytes]:
         """Wait for input and return the frames that it completes, possibly none."""
 
@@ -40,12 +43,20 @@ async def dial(address: Address, tls: ssl.SSLContext | None) -> Transport:
         )
         return _Socket(*streams)
     try:
-        from websockets.asyncio.client import connect
+        from websockets.asyncio.client import ClientConnection, connect
     except ImportError as error:
         raise InvalidError(
             f"{address.scheme}:// needs the websockets package; "
             "install websockets>=15, or use fire:// or fires://"
         ) from error
+    progress = asyncio.Event()
+
+    # A large message on a slow link can take longer than the heartbeat timeout.
+    class Watched(ClientConnection):
+        def data_received(self, data: bytes) -> None:
+            progress.set()
+            super().data_received(data)
+
     # An explicit host and port disable redirects to other hosts, which would receive the password.
     socket = await connect(
         str(address),
@@ -57,8 +68,9 @@ async def dial(address: Address, tls: ssl.SSLContext | None) -> Transport:
         open_timeout=None,
         ping_interval=None,
         max_size=MAX_DELIVERY,
+        create_connection=Watched,
     )
-    return _WebSocket(socket)
+    return _WebSocket(socket, progress)
 
 
 class _Socket:
@@ -70,6 +82,9 @@ class _Socket:
 
     def set_frame_limit(self, limit: int) -> None:
         self._splitter.limit = limit
+
+    def take_progress(self) -> bool:
+        return False  # read() returns for any input
 
     async def read(self) -> Iterable[bytes]:
         chunk = await self._reader.read(_READ_SIZE)
@@ -86,12 +101,18 @@ class _Socket:
 
 
 class _WebSocket:
-    def __init__(self, socket: "ClientConnection") -> None:
+    def __init__(self, socket: "ClientConnection", progress: asyncio.Event) -> None:
         self._socket = socket
+        self._progress = progress
         self._limit = HANDSHAKE_FRAME_LIMIT
 
     def set_frame_limit(self, limit: int) -> None:
         self._limit = limit
+
+    def take_progress(self) -> bool:
+        progressed = self._progress.is_set()
+        self._progress.clear()
+        return progressed
 
     async def read(self) -> Iterable[bytes]:
         frame = await self._socket.recv()
