@@ -62,10 +62,10 @@ func suspectOversized(t *turn, q *Queue, c *Conn, e *queue.Entry) {
 
 // reportOversized records and logs a message. The Peer must not be locked.
 func reportOversized(t *turn, q *Queue, c *Conn, o *Oversized) {
-	position, fix := "seq", "raise the client's limit, or use firemq ctl move --sequence to put the message in another queue"
+	position, fix := "seq", "upgrade the client or raise its limit, or use firemq ctl move --sequence to put the message in another queue"
 	if q.role == roleCursor {
 		q = q.cursor.source
-		position, fix = "offset", "raise the client's limit, or start the consumer at the next offset"
+		position, fix = "offset", "upgrade the client or raise its limit, or start the consumer at the next offset"
 	}
 	o.Protocol, o.Connection, o.User, o.At = c.info.Protocol, c.info.Name, c.User(), t.now
 	if !q.oversized.Record(*o, t.mono) || o.Skipped { // the session logs each skipped message

@@ -160,6 +160,8 @@ func (f *clientFlags) loginHint(refusal string) string {
 		return "use a Kafka client, or another user"
 	case strings.Contains(refusal, "'scram-"), strings.Contains(refusal, "SCRAM-"):
 		return "upgrade the broker, or enable SCRAM in it"
+	case strings.Contains(refusal, "login refused") && strings.Contains(f.url, "auth=scram"):
+		return "check user and password in --url; the broker's log shows whether the user lacks a SCRAM credential"
 	case f.certLogin:
 		return certLoginHint
 	}

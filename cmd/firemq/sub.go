@@ -31,6 +31,7 @@ func newSub(t terminal) *cobra.Command {
 		Use:   "sub QUEUE",
 		Short: "Print the messages of a queue and acknowledge them",
 		Long: `Sub prints each message of a queue and acknowledges it, until Ctrl-C or for --count messages.
+Lines that wait in a pipe are already acknowledged, so they are lost if its reader ends.
 
 With --peek it prints the ready messages and changes nothing. They are not marked as redelivered
 and do not count towards a delivery limit.

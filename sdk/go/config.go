@@ -159,7 +159,7 @@ func (c *Config) place(u *url.URL) error {
 	case !valid && c.webSocket():
 		return invalid("the query of a %s:// URL can have a single vhost=name, auth=mechanism and compression=codec", c.Scheme)
 	case !valid:
-		return invalid("a %s:// URL must not have a query other than a single auth=mechanism and compression=codec: the vhost is its path", c.Scheme)
+		return invalid("unknown, empty or repeated parameter: a %s:// URL must not have a query other than auth and compression", c.Scheme)
 	}
 	c.Auth, c.Compression = query.Get("auth"), query.Get("compression")
 	if err := c.checkLogin(); err != nil {

@@ -80,6 +80,13 @@ type sink Session
 // and a body from driver.ByReference bytes on is not copied at all.
 func (k *sink) Deliver(d *broker.Delivery) {
 	s := (*Session)(k)
+	if d.Consumer == s.halted {
+		// A client that stored this offset would skip the message before it, which was too large.
+		d.Unsent = true
+		tag := d.Tag
+		s.peer.After(func() { s.failed(0, s.giveBack(tag)) })
+		return
+	}
 	m := d.Msg
 	exchange, key, props, headers := s.fields(m, d)
 	h := wire.Deliver{
@@ -90,6 +97,10 @@ func (k *sink) Deliver(d *broker.Delivery) {
 	if size := len(m.Body()); room+size > int(s.maxDelivery) {
 		c, tag := d.Consumer, d.Tag
 		s.withhold(d, room+size)
+		if d.HasOffset {
+			s.halted = c
+			c.Suspend()
+		}
 		s.peer.After(func() { s.dropSubscription(c, tag, size) })
 		return
 	}

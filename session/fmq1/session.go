@@ -92,11 +92,12 @@ type Session struct {
 	frameBuf   []byte // an answer
 
 	// Guarded by the outbox.
-	upto      uint64 // every publish up to this one is confirmed or refused
-	told      uint64 // the last upto staged
-	converted []byte // properties of a message that came over another protocol
-	welcomed  bool   // welcome is staged: frames of the broker may follow
-	quiet     bool   // the connection is ending: no pings and flows any more
+	upto      uint64           // every publish up to this one is confirmed or refused
+	told      uint64           // the last upto staged
+	converted []byte           // properties of a message that came over another protocol
+	halted    *broker.Consumer // of a stream; the rest of its current batch is not sent
+	welcomed  bool             // welcome is staged: frames of the broker may follow
+	quiet     bool             // the connection is ending: no pings and flows any more
 
 	// Any goroutine.
 	peer        peer

@@ -28,7 +28,7 @@ type limitedBroker struct {
 }
 
 func startLimited(t *testing.T) limitedBroker {
-	b := brokertest.Start(t, brokertest.Options{Listeners: []string{"mqtt", "stomp"}, Flags: []string{"--max-frame", "1MiB"}})
+	b := brokertest.Start(t, brokertest.Options{Listeners: []string{"mqtt", "stomp"}, Flags: []string{"--max-frame", "100KiB"}})
 	conn := must.Get(amqp091.Dial(b.AMQPURL))(t)
 	t.Cleanup(func() { conn.Close() })
 	ch := must.Get(conn.Channel())(t)
@@ -70,20 +70,22 @@ func (b limitedBroker) finding(t *testing.T, queue string) api.Finding {
 }
 
 // exchangeUntil sends a request, and disconnects when the response has the text.
-func exchangeUntil(t *testing.T, address string, request []byte, text string) {
+func exchangeUntil(t *testing.T, address string, request []byte, text string) (response string) {
 	conn := must.Get(net.Dial("tcp", address))(t)
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(time.Minute))
 	must.Get(conn.Write(request))(t)
-	for got := new(strings.Builder); !strings.Contains(got.String(), text); {
+	got := new(strings.Builder)
+	for !strings.Contains(got.String(), text) {
 		must.Get(io.CopyN(got, conn, 1))(t)
 	}
+	return got.String()
 }
 
 // askWithoutMaxDelivery acts like the SDKs of release 0.2.
-func (b limitedBroker) askWithoutMaxDelivery(t *testing.T, op fmq1.Op, m fmq1.Header) {
+func (b limitedBroker) askWithoutMaxDelivery(t *testing.T, op fmq1.Op, m fmq1.Header) (response string) {
 	hello := fmq1.Append([]byte(fmq1.Preface), fmq1.OpHello, &fmq1.Hello{Ver: 1, Auth: fmq1.Auth{User: "guest", Pass: "guest"}})
-	exchangeUntil(t, b.Addr("fire"), fmq1.Append(hello, op, m), "does not fit")
+	return exchangeUntil(t, b.Addr("fire"), fmq1.Append(hello, op, m), "does not fit")
 }
 
 func (b limitedBroker) receiveOverAMQP10(t *testing.T, queue string, mode amqp.SenderSettleMode) {
@@ -163,8 +165,13 @@ func TestOversizedStreamMessageIsReportedByOffset(t *testing.T) {
 	t.Parallel()
 	b := startLimited(t)
 	must.Get(b.ch.QueueDeclare("s", true, false, false, false, amqp091.Table{"x-queue-type": "stream"}))(t)
-	b.fill(t, "", "s")
-	b.askWithoutMaxDelivery(t, fmq1.OpSubscribe, &fmq1.Subscribe{RID: 1, Queue: "s", Credit: 1, Args: fmq1.Map("\x81\xafx-stream-offset\xa5first")})
+	for _, body := range [][]byte{make([]byte, 105_000), []byte("small")} { // one read of the stream has both
+		must.Get(b.ch.PublishWithDeferredConfirm("", "s", false, false, amqp091.Publishing{Body: body}))(t).Wait()
+	}
+	request := &fmq1.Subscribe{RID: 1, Queue: "s", Credit: 10, Args: fmq1.Map("\x81\xafx-stream-offset\xa5first")}
+	if got := b.askWithoutMaxDelivery(t, fmq1.OpSubscribe, request); strings.Contains(got, "small") {
+		t.Error("a later offset was delivered, so a commit would skip the message")
+	}
 	b.AwaitLog(t, `too large for .* queue=s .*offset=0 `)
 	if f := b.finding(t, "s"); !strings.Contains(f.Cause, "at offset 0 ") || !strings.Contains(f.Action, "at offset 1.") {
 		t.Errorf("the finding is %+v", f)

@@ -24,6 +24,7 @@ func TestSubStopsWithABacklog(t *testing.T) {
 			queue := sig.String()
 			must.Get(b.ch.QueueDeclare(queue, true, false, false, false, amqp091.Table{"x-queue-type": "quorum", "x-delivery-limit": 0}))(t)
 			brokertest.Run(t, body, nil, "pub", "--url", b.FireURL, "--queue", queue, "--count", fmt.Sprint(queued))
+			b.awaitIdle(t, queue, queued)
 			cmd := exec.CommandContext(t.Context(), brokertest.Binary(t), "sub", queue, "--url", b.FireURL)
 			pipe := must.Get(cmd.StdoutPipe())(t)
 			must.Succeed(t, cmd.Start())
