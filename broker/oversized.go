@@ -49,6 +49,7 @@ func takeOversized(d *Delivery, e *queue.Entry) *Oversized {
 		o.Seq = d.Offset
 	}
 	d.Excess = nil
+	e.Oversized = true
 	return o
 }
 
@@ -58,6 +59,14 @@ func suspectOversized(t *turn, q *Queue, c *Conn, e *queue.Entry) {
 	if e.Size >= suspectSize && e.Redelivered {
 		reportOversized(t, q, c, &Oversized{Excess: Excess{Size: int(e.Size)}, Seq: e.Seq})
 	}
+}
+
+// ReportOversized is for a session that delivers chunks, and so has no Delivery.Excess. Only the
+// connection's reader may call it.
+func ReportOversized(c *Consumer, o *Oversized) {
+	t := c.q.b.newTurn()
+	defer t.free()
+	reportOversized(t, c.q, c.ch.conn, o)
 }
 
 // reportOversized records and logs a message. The Peer must not be locked.

@@ -23,7 +23,7 @@ func (ch *Channel) ReleaseOnClose(except []uint64) {
 
 // closeCounts reports whether the close of the channel is a failed attempt for a delivery.
 func (ch *Channel) closeCounts(s *slot) bool {
-	if ch.conn.InHandover() || s.Consumer != nil && s.Consumer.spares || s.Queue.oversized.ExceedsStatedLimit(s.Entry.Seq) {
+	if ch.conn.InHandover() || s.Consumer != nil && s.Consumer.spares || s.Entry.Oversized {
 		return false
 	}
 	if ch.countedOnClose == nil {

@@ -291,8 +291,10 @@ func (ch *Channel) conclude(t *turn, s *slot, verb Verb, requeue bool) {
 		q.sm.Ack(s.Consumer.state(), &s.Entry)
 		t.release(&s.Entry)
 	case verb == verbRelease, verb == verbClose && !ch.closeCounts(s):
+		s.Entry.Oversized = false
 		q.reclaim(s.Consumer, &s.Entry)
 	case requeue:
+		s.Entry.Oversized = false
 		if verb == verbClose {
 			suspectOversized(t, q, ch.conn, &s.Entry)
 		}

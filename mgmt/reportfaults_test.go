@@ -47,3 +47,16 @@ func TestFindingsOfUnreadableAndCorruptMessages(t *testing.T) {
 	get()
 	s.finding(t, "messages-corrupt", "q")
 }
+
+func TestFindingOfAnOversizedMessage(t *testing.T) {
+	o, _ := disk(t)
+	s, b := watchedBroker(t, o)
+	p := newClient(t, b)
+	p.declare("a b")
+	p.publish("a b", 200)
+	ok, e := p.ch.Get("a b", false, func(d *broker.Delivery, _ int) { d.Excess = &broker.Excess{Limit: "frame_max", Size: 200, Max: 100} })
+	if !ok || p.ch.Release(1, false) != nil || p.ch.Settle() != nil {
+		t.Fatal("get and release:", e)
+	}
+	s.finding(t, "message-too-large", "a b")
+}

@@ -280,7 +280,7 @@ var testArrows = map[string][]string{
 		"session/kafka", "internal/frames/kafka/kafkatest",
 	},
 	"test/amqp10":      {"sdk/go"},
-	"test/conformance": {"frames/fmq1", "internal/frames/zstdstream", "mgmt/api", "sdk/go"},
+	"test/conformance": {"frames/fmq1", "internal/frames/stream", "internal/frames/zstdstream", "mgmt/api", "sdk/go", "test/internal/rawstream"},
 	"test/crash":       {"sdk/go"},
 	"test/oracle":      {"broker", "broker/auth", "broker/policy", "frames/amqp", "frames/amqp/text", "frames/table", "internal/rawamqp", "server"},
 	"test/pressure":    {"frames/amqp", "frames/fmq1", "frames/table", "internal/rawamqp", "sdk/go"},

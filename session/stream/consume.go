@@ -100,6 +100,9 @@ func (s *Session) unsubscribe(r *request) {
 func (s *Session) cancel(c *broker.Consumer) {
 	delete(s.subscriptions, uint8(c.Handle))
 	s.ch.Cancel(c.Tag)
+	s.o.Lock()
+	delete(s.chunks, c)
+	s.o.Unlock()
 	s.takeUpdate(func(_ uint32, u update) bool { return u.consumer == c })
 }
 
@@ -110,6 +113,9 @@ func (s *Session) credit(r *request) {
 		s.countError(wire.NoSubscription)
 		s.send(wire.Begin(s.response, wire.Credit|wire.Response, 1).Code(wire.NoSubscription).U8(id))
 	default:
+		s.o.Lock()
+		s.chunks.credited(s.subscriptions[id], int(credit))
+		s.o.Unlock()
 		s.subscriptions[id].GrantChunks(credit)
 	}
 }
@@ -143,6 +149,7 @@ func (s sink) DeliverChunk(c *broker.Consumer, k *broker.StreamChunk, lastChunk 
 	const userChunk, epoch, noTrailerOrFilter = 0, 1, 0
 	f = f.U8(chunkVersion).U8(userChunk).U16(k.Entries).U32(k.Records).U64(uint64(k.Timestamp)).U64(epoch).
 		U64(k.First).U32(k.CRC).U32(uint32(len(k.Data))).U64(noTrailerOrFilter)
+	s.chunks.sent(c, k.First, len(f)+len(k.Data), int(s.info.FrameMax))
 	if s.put(f.End(len(k.Data))); k.Buf == nil || len(k.Data) < driver.ByReference {
 		s.put(k.Data)
 		return

@@ -80,6 +80,7 @@ type Session struct {
 	confirmed      uint64
 	deliverVersion uint16
 	updates        map[uint32]update // by correlation ID
+	chunks         chunkWatch
 	lastUpdate     uint32
 }
 
@@ -106,6 +107,7 @@ func New(o session.Outbox, b *broker.Broker, opt Options) *Session {
 		Protocol: "stream", Memory: sessionMemory, HandshakeTimeout: opt.HandshakeTimeout, Pauses: opt.Pauses, Log: opt.Log,
 	})
 	s.info = &s.peer.Info
+	s.chunks = chunkWatch{}
 	s.info.FrameMax, s.info.ChannelMax = uint32(opt.FrameMax), 1
 	return s
 }
@@ -330,6 +332,9 @@ func (s *Session) OnDrained() { s.peer.OnDrained() }
 
 // OnClose releases the connection. Some clients close their socket without a Close frame.
 func (s *Session) OnClose(err error) {
+	if !s.peer.Detached() {
+		s.reportOversized()
+	}
 	s.peer.LogClose("reason", err)
 	s.peer.OnClose(err)
 }

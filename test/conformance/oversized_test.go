@@ -14,9 +14,11 @@ import (
 	amqp091 "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/frames/fmq1"
+	"github.com/firemq/firemq/internal/frames/stream"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
+	"github.com/firemq/firemq/test/internal/rawstream"
 )
 
 const largeBody = 2 << 20
@@ -28,7 +30,7 @@ type limitedBroker struct {
 }
 
 func startLimited(t *testing.T) limitedBroker {
-	b := brokertest.Start(t, brokertest.Options{Listeners: []string{"mqtt", "stomp"}, Flags: []string{"--max-frame", "100KiB"}})
+	b := brokertest.Start(t, brokertest.Options{Listeners: []string{"mqtt", "stomp", "stream"}, Flags: []string{"--max-frame", "100KiB"}})
 	conn := must.Get(amqp091.Dial(b.AMQPURL))(t)
 	t.Cleanup(func() { conn.Close() })
 	ch := must.Get(conn.Channel())(t)
@@ -175,6 +177,46 @@ func TestOversizedStreamMessageIsReportedByOffset(t *testing.T) {
 	b.AwaitLog(t, `too large for .* queue=s .*offset=0 `)
 	if f := b.finding(t, "s"); !strings.Contains(f.Cause, "at offset 0 ") || !strings.Contains(f.Action, "at offset 1.") {
 		t.Errorf("the finding is %+v", f)
+	}
+}
+
+func TestOversizedChunkIsReportedUnlessItsCreditReturns(t *testing.T) {
+	t.Parallel()
+	b := startLimited(t)
+	const subscription, first = 0, 1
+	for _, name := range []string{"accepted", "refused"} {
+		must.Get(b.ch.QueueDeclare(name, true, false, false, false, amqp091.Table{"x-queue-type": "stream"}))(t)
+		b.fill(t, "", name)
+		c := rawstream.Dial(b.Addr("stream"), "guest")
+		c.Call(rawstream.Request(stream.Subscribe).U8(subscription).Text(name).U16(first).U16(1), stream.OK)
+		c.Receive(stream.Deliver)
+		if name == "accepted" {
+			c.Send(stream.Begin(nil, stream.Credit, 1).U8(subscription).U16(1))
+			c.Receive(stream.Deliver)
+		}
+		must.Succeed(t, c.Err)
+		c.Close()
+		must.Eventually(t, "the end of the connection", func() bool { return len(connectionsOf(t, b.Broker)) == 1 })
+		if f := b.finding(t, name); strings.Contains(f.Cause, "at offset 0 ") != (name == "refused") {
+			t.Errorf("%s: the finding is %+v", name, f)
+		}
+	}
+}
+
+func TestOversizedMessageStillCountsForACapableClient(t *testing.T) {
+	t.Parallel()
+	b := startLimited(t)
+	must.Get(b.ch.QueueDeclare("q", true, false, false, false, amqp091.Table{"x-queue-type": "quorum"}))(t)
+	b.fill(t, "", "q")
+	b.askWithoutMaxDelivery(t, fmq1.OpGet, &fmq1.Get{RID: 1, Queue: "q"})
+	for _, want := range []string{"<nil>", "1"} {
+		b.awaitIdle(t, "q", 2)
+		conn := must.Get(amqp091.Dial(b.AMQPURL))(t)
+		d, _, err := must.Get(conn.Channel())(t).Get("q", false)
+		conn.Close()
+		if got := fmt.Sprint(d.Headers["x-delivery-count"]); got != want || err != nil {
+			t.Errorf("the delivery count is %s, want %s; error %v", got, want, err)
+		}
 	}
 }
 

@@ -50,12 +50,6 @@ func (t *OversizedTracker) Record(o Oversized, mono int64) (log bool) {
 	return log
 }
 
-// ExceedsStatedLimit reports whether a message is known to be too large, and not only suspected.
-func (t *OversizedTracker) ExceedsStatedLimit(seq uint64) bool {
-	o := t.Latest()
-	return o != nil && o.Seq == seq && o.Limit != ""
-}
-
 // Obstructs reports whether the message is ready near the head of q, where a requeue puts it.
 func (o *Oversized) Obstructs(q *queue.Queue) bool {
 	const depth = 4096
