@@ -225,8 +225,8 @@ func (c *campaign) others(n *node) []*node {
 	return slices.DeleteFunc(slices.Clone(c.members), func(member *node) bool { return member == n })
 }
 
-// automaticVersion is the cluster version after an upgrade. Only offloading raises it further.
-const automaticVersion = 7
+// automaticVersion is the cluster version after an upgrade of nodes with a Kafka listener.
+const automaticVersion = 9
 
 // upgrade replaces the binary of one broker after the other, under load. While the releases are
 // mixed, each of them leads and is killed.
