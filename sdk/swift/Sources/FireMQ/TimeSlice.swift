@@ -14,6 +14,8 @@ final class TimeSlice: @unchecked Sendable {
       start = now
       return true
     }
-    if due { await Task.yield() }
+    guard due else { return }
+    // Task.yield bypasses a custom task executor in Swift 6.0. A child task waits in its queue.
+    await withTaskGroup(of: Void.self) { $0.addTask {} }
   }
 }
