@@ -62,13 +62,14 @@ func TestInteropSwiftManual(t *testing.T) {
 func saveBindingWorker(t *testing.T, language, file string) (install, commands string) {
 	t.Helper()
 	page := must.Get(os.ReadFile(filepath.Join(brokertest.Root(), "docs", "sdk-bindings.md")))(t)
-	const shell = "```sh\n(.*?)\n```"
+	const shell = "```console\n(.*?)\n```"
 	blocks := regexp.MustCompile("(?s)" + shell + ".*?```" + language + "\n(.*?)```\n\n(?:" + shell + ")?").FindSubmatch(page)
 	if blocks == nil {
 		t.Fatalf("the page has no %s program", language)
 	}
 	must.Succeed(t, os.WriteFile(file, blocks[2], 0o600))
-	return string(blocks[1]), string(blocks[3])
+	prompt := regexp.MustCompile(`(?m)^\$ `)
+	return string(prompt.ReplaceAll(blocks[1], nil)), string(prompt.ReplaceAll(blocks[3], nil))
 }
 
 // buildBindingWorker runs the page's commands except the last, which starts the worker.
