@@ -100,8 +100,7 @@ func (t *turn) burySome(g *burial, limit int) {
 				t.forward(&d, err)
 			}
 		} else {
-			t.reportDrop(&d)
-			t.finishDeadLetter(&d, nil)
+			t.finishDeadLetter(&d, t.drop(&d))
 		}
 		g.next = append(g.next, t.dead...)
 		clear(t.dead)
@@ -118,6 +117,8 @@ func (t *turn) forward(d *deadItem, err error) {
 			err = t.deadLetter(d, &s.Settings)
 		}
 		t.b.pager.grew(int64(d.Entry.Size) + messageCost)
+	} else if err == nil { // a policy has removed the exchange during the read
+		err = t.drop(d)
 	}
 	t.finishDeadLetter(d, err)
 }
@@ -263,8 +264,7 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 		}
 	}
 	if len(kept) == 0 {
-		t.reportDrop(d)
-		return nil
+		return t.drop(d)
 	}
 	out := route.deadLetterOf(b, m)
 	pub := publish{msg: out, queues: kept, dead: true}
@@ -288,7 +288,7 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 	switch {
 	case !s.AtLeastOnce():
 		if t.refused[0].why != taken && len(kept) == 1 {
-			t.reportDrop(d)
+			err = t.drop(d)
 		}
 	case t.refused[0].why != taken:
 		err = targetFull(t.refused[0].q)

@@ -1,7 +1,11 @@
 package broker
 
 import (
+	"fmt"
+	"strings"
+
 	"github.com/firemq/firemq/broker/internal/queuestate"
+	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
 )
 
@@ -59,6 +63,57 @@ func suspectOversized(t *turn, q *Queue, c *Conn, e *queue.Entry) {
 	if e.Size >= suspectSize && e.Redelivered {
 		reportOversized(t, q, c, &Oversized{Excess: Excess{Size: int(e.Size)}, Seq: e.Seq})
 	}
+	e.Oversized = isLastSuspectAttempt(q, e) // for diedOfSize
+}
+
+func isLastSuspectAttempt(q *Queue, e *queue.Entry) bool {
+	return e.Size >= suspectSize && q.DeliveryLimit() != queue.None && int64(e.Deliveries) >= q.DeliveryLimit()
+}
+
+// spareCompanions is called with the deliveries of a closed channel. Those that were prefetched with a
+// suspect message have failed as often as it has, and would be dropped when it leaves the queue. They
+// get one more attempt without it.
+func spareCompanions(ch *Channel, left *unackedRing) {
+	// A client reads no further than the suspect, so few deliveries are unacknowledged before it.
+	for i := range min(left.End(), settleNow) {
+		s := left.At(i)
+		if s.Queue == nil || !s.Entry.Redelivered || !isLastSuspectAttempt(s.Queue, &s.Entry) || !ch.closeCounts(s) {
+			continue
+		}
+		for j := range left.End() {
+			other := left.At(j)
+			if j != i && other.Queue != nil && other.Queue.settings.Load().DeadLetterExchange == nil {
+				other.Entry.Oversized = true
+			}
+		}
+		return
+	}
+}
+
+// OversizedError is the Faults.DeadLetterError of a message that is retained instead of dropped,
+// because no consumer may have received it.
+type OversizedError struct {
+	Seq  uint64
+	Size int // of the body
+}
+
+func (e OversizedError) Error() string {
+	return fmt.Sprintf("the message with sequence number %d has %d bytes, which may be too large for its consumers, "+
+		"and it needs a dead-letter exchange with a bound queue", e.Seq, e.Size)
+}
+
+// diedOfSize reports whether a dead letter must not be dropped. Entry.Oversized is not stored, so a
+// letter that is already retained gets the benefit of the doubt.
+func diedOfSize(d *deadItem) bool {
+	e := &d.Entry
+	retained := e.Death != 0
+	switch d.Reason {
+	case queue.DeliveryLimit:
+		return e.Size >= suspectSize && (retained || e.Oversized)
+	case queue.Rejected:
+		return (retained || e.Oversized && d.q.b.opt.MQTTKeepOversized) && strings.HasPrefix(d.q.name, policy.MQTTQueuePrefix)
+	}
+	return false
 }
 
 // ReportOversized is for a session that delivers chunks, and so has no Delivery.Excess. Only the

@@ -319,6 +319,7 @@ func (q *Queue) served(t *turn) {
 
 // giveBack requeues what a channel held that is closed: all of a queue at once, as RabbitMQ does.
 func (ch *Channel) giveBack(t *turn, left unackedRing) {
+	spareCompanions(ch, &left)
 	if left.Len() > settleNow {
 		ch.settleAll(t, settleAll{left: left, verb: verbClose, requeue: true}, settleNow)
 		return

@@ -35,6 +35,8 @@ func reportQueueFaults(f broker.Faults, v *broker.QueueView, found func(severity
 		advice := "Bind a queue to the dead-letter exchange, or consume from the full target queue."
 		if f.DeadLetterError == broker.ErrNoSpace {
 			advice = "Free or add disk space, or consume or purge long queues."
+		} else if _, oversized := f.DeadLetterError.(broker.OversizedError); oversized {
+			advice = `Set a dead-letter exchange with a bound queue, which then receives them. Raise the client's size limit, and run "firemq ctl replay".`
 		}
 		found(api.Warning, "dead-letters-retained", "The queue cannot forward its dead letters.",
 			fmt.Sprintf("It retains %s for a retry. The last attempt failed: %v.", count(v.DeadLetters, "message", "messages"), f.DeadLetterError),

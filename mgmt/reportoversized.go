@@ -38,7 +38,7 @@ func (d *doctor) oversized(q *broker.Queue, v *broker.QueueView) (blocks bool) {
 	switch {
 	case o.Skipped:
 		f.Cause += " The broker rejected the message, as MQTT requires."
-		f.Action += ". To keep such messages, give the queue a dead-letter exchange with a policy."
+		f.Action += ". To keep such messages, give the queue a dead-letter exchange with a policy, or set mqtt.keep_oversized."
 	case q.IsStream():
 		f.Action += fmt.Sprintf(". To skip the message, start the consumer at offset %d.", o.Seq+1)
 	default:

@@ -44,7 +44,7 @@ func (s *Server) brokerOptions() broker.Options {
 		OnParameter: s.links.Notify, OnFederation: s.links.Notify, DiskSpace: s.diskSpace, Rules: s.opt.Rules,
 		DiskFreeLimit: func() int64 { return s.Resources().DiskFreeLimit },
 		FreeInodes:    s.freeInodes, KafkaProducerExpiry: s.opt.Kafka.ProducerExpiry,
-		KafkaSuperStreamKeys: s.opt.Kafka.SuperStreamKeys,
+		KafkaSuperStreamKeys: s.opt.Kafka.SuperStreamKeys, MQTTKeepOversized: s.opt.MQTT.KeepOversized,
 	}
 	if s.spans != nil {
 		o.Tracer = s.spans

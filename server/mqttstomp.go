@@ -33,6 +33,7 @@ type MQTT struct {
 	MaxSessionExpiry time.Duration // negative for no limit
 	RabbitMQTopics   bool          // topic_mapping is "rabbitmq"
 	SystemInterval   time.Duration // negative for no $SYS topics
+	KeepOversized    bool          // see broker.Options
 
 	MaxSessions, MaxSubscriptions, MaxRetainedBytes, MaxRetainedMessages, Prefetch int
 }
@@ -83,6 +84,11 @@ var mqttSettings = []Setting{
 		Flag: "mqtt-max-retained-messages", Section: "mqtt", Key: "max_retained_messages", Default: "0", Arg: "count", kind: count,
 		Help:  "maximum number of retained messages per vhost; 0 limits them only by size",
 		apply: field(func(c *Config) *int { return &c.Options.MQTT.MaxRetainedMessages }, countWithin(0, math.MaxInt32)),
+	},
+	{
+		Flag: "mqtt-keep-oversized", Section: "mqtt", Key: "keep_oversized", Default: "false", kind: boolean,
+		Help:  "keep a message that exceeds a subscriber's Maximum Packet Size until a dead-letter queue accepts it",
+		apply: field(func(c *Config) *bool { return &c.Options.MQTT.KeepOversized }, parseBool),
 	},
 	{
 		Flag: "mqtt-prefetch", Section: "mqtt", Key: "prefetch", Default: "128", Arg: "count", kind: count,

@@ -56,7 +56,10 @@ func (s Series) WantsCancelOk() bool { return s >= RabbitMQ43 }
 
 // SessionQueuePrefix starts the name of an MQTT session's queue, as in RabbitMQ. Such a queue never
 // delays a retry, because the standard requires the resend at the reconnect and in order.
-const SessionQueuePrefix = "mqtt-subscription-"
+const SessionQueuePrefix = MQTTQueuePrefix + "subscription-"
+
+// MQTTQueuePrefix starts the names of the queues of MQTT sessions and of shared subscriptions.
+const MQTTQueuePrefix = "mqtt-"
 
 // Compatibility has the broker's settings that change the meaning of arguments and policies. All
 // decisions that depend on the series are in this file.

@@ -118,7 +118,7 @@ type Entry struct {
 	Uncounted uint32 // requeues that Deliveries omits
 	Returns   uint16 // the part of Deliveries that were not failures
 	Grade     uint8  // in a quorum queue, the publisher's priority plus 1; 0 for the default
-	Oversized bool   // it is unacked, and exceeds a limit that its client has stated
+	Oversized bool   // it is unacked or dead, and a client's size limit has ended its delivery
 }
 
 // rank is a message's place among the ready ones of its priority, lowest first: its Seq, or where

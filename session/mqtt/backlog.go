@@ -310,7 +310,7 @@ func (s *client) tooLarge(p *wire.Publish) bool {
 	size := p.Size(s.version)
 	if size > s.maxPacket {
 		s.Log(slog.LevelWarn, "message skipped: it exceeds the client's maximum packet size", "topic", session.Clip(p.Topic), "size", size, "limit", s.maxPacket,
-			"fix", "raise the client's limit, or keep such messages with a dead-letter policy")
+			"fix", "raise the client's limit, or keep such messages with a dead-letter policy or mqtt.keep_oversized")
 	}
 	return size > s.maxPacket
 }

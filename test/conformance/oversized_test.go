@@ -29,8 +29,12 @@ type limitedBroker struct {
 	ch *amqp091.Channel
 }
 
-func startLimited(t *testing.T) limitedBroker {
-	b := brokertest.Start(t, brokertest.Options{Listeners: []string{"mqtt", "stomp", "stream"}, Flags: []string{"--max-frame", "100KiB"}})
+func startLimited(t *testing.T, flags ...string) limitedBroker {
+	b := brokertest.Start(t, brokertest.Options{Listeners: []string{"mqtt", "stomp", "stream"}, Flags: append(flags, "--max-frame", "100KiB")})
+	return connectLimited(t, b)
+}
+
+func connectLimited(t *testing.T, b *brokertest.Broker) limitedBroker {
 	conn := must.Get(amqp091.Dial(b.AMQPURL))(t)
 	t.Cleanup(func() { conn.Close() })
 	ch := must.Get(conn.Channel())(t)
@@ -61,10 +65,14 @@ func (b limitedBroker) awaitIdle(t *testing.T, queue string, ready int) {
 
 // finding returns the zero value if the queue has no message that is too large.
 func (b limitedBroker) finding(t *testing.T, queue string) api.Finding {
+	return b.findingOf(t, "message-too-large", queue)
+}
+
+func (b limitedBroker) findingOf(t *testing.T, code, queue string) api.Finding {
 	var report api.Report
 	b.API.Get(t, "/api/health/report?patience=0", &report)
 	for _, f := range report.Findings {
-		if f.Code == "message-too-large" && strings.HasPrefix(f.Name, queue) {
+		if f.Code == code && strings.HasPrefix(f.Name, queue) {
 			return f
 		}
 	}
@@ -220,24 +228,102 @@ func TestOversizedMessageStillCountsForACapableClient(t *testing.T) {
 	}
 }
 
-func TestOversizedMQTTMessageIsReportedAndDeadLettered(t *testing.T) {
+// setDeadLetterPolicy sends the dead letters of the matching queues to the queue "too-large".
+func (b limitedBroker) setDeadLetterPolicy(t *testing.T, pattern string) {
+	b.API.Call(t, "PUT", "/api/policies/%2F/keep", map[string]any{
+		"pattern": pattern, "definition": map[string]any{"dead-letter-exchange": "", "dead-letter-routing-key": "too-large"},
+	})
+}
+
+// recoverRetained checks that the large message survives a restart and a missing target.
+func (b limitedBroker) recoverRetained(t *testing.T, queue string) {
+	reported := func() bool {
+		f := b.findingOf(t, "dead-letters-retained", queue)
+		return strings.Contains(f.Cause, "retains 1 message ") && strings.Contains(f.Cause, "sequence number 1 ") && strings.Contains(f.Action, "replay")
+	}
+	must.Eventually(t, "the finding", reported)
+	b.AwaitLog(t, `queue=`+queue+`.* sequence number 1 .*too large`)
+	b.Stop(t)
+	b.Start(t)
+	must.Eventually(t, "the finding after a restart", reported)
+	b.setDeadLetterPolicy(t, "^"+queue)
+	b.Stop(t)
+	b.Start(t)
+	must.Eventually(t, "the finding while the target is missing", reported)
+	b = connectLimited(t, b.Broker)
+	must.Get(b.ch.QueueDeclare("too-large", true, false, false, false, nil))(t)
+	b.awaitIdle(t, "too-large", 1)
+	if d, _, err := b.ch.Get("too-large", true); len(d.Body) != largeBody {
+		t.Errorf("the dead letter has %d bytes, error %v", len(d.Body), err)
+	}
+}
+
+func TestOversizedMessageOutlivesTheDeliveryLimit(t *testing.T) {
 	t.Parallel()
 	b := startLimited(t)
-	must.Get(b.ch.QueueDeclare("too-large", true, false, false, false, nil))(t)
-	b.API.Call(t, "PUT", "/api/policies/%2F/keep", map[string]any{
-		"pattern": "^mqtt-", "definition": map[string]any{"dead-letter-exchange": "", "dead-letter-routing-key": "too-large"},
-	})
+	must.Get(b.ch.QueueDeclare("q", true, false, false, false, amqp091.Table{"x-queue-type": "quorum", "x-delivery-limit": 2}))(t)
+	b.fill(t, "", "q")
+	for _, ready := range []int{2, 2, 1} { // the small message was prefetched each time, and stays
+		conn := must.Get(amqp091.Dial(b.AMQPURL))(t)
+		deliveries := must.Get(must.Get(conn.Channel())(t).Consume("q", "", false, false, false, false, nil))(t)
+		<-deliveries
+		<-deliveries
+		conn.Close()
+		b.awaitIdle(t, "q", ready)
+	}
+	if d, _, err := b.ch.Get("q", true); string(d.Body) != "small" {
+		t.Fatalf("the next message has %d bytes, error %v", len(d.Body), err)
+	}
+	b.recoverRetained(t, "q")
+}
+
+func TestLargeMessageThatAConsumerRefusesIsDroppedAtTheLimit(t *testing.T) {
+	t.Parallel()
+	b := startLimited(t)
+	must.Get(b.ch.QueueDeclare("q", true, false, false, false, amqp091.Table{"x-queue-type": "quorum", "x-delivery-limit": 0}))(t)
+	b.fill(t, "", "q")
+	d, _, err := b.ch.Get("q", false)
+	must.Succeed(t, err)
+	must.Succeed(t, d.Reject(true))
+	b.AwaitLog(t, `dropped at the delivery limit.* queue=q `)
+}
+
+// publishToLimitedDevice fills the queue of a persistent MQTT session, and waits for the small message.
+func (b limitedBroker) publishToLimitedDevice(t *testing.T) {
+	received := make(chan string, 2)
 	c := paho.NewClient(paho.ClientConfig{Conn: must.Get(net.Dial("tcp", b.Addr("mqtt")))(t), PacketTimeout: suiteLimit})
+	c.AddOnPublishReceived(func(p paho.PublishReceived) (bool, error) {
+		received <- string(p.Packet.Payload)
+		return true, nil
+	})
 	must.Get(c.Connect(t.Context(), &paho.Connect{
 		ClientID: "device", Username: "guest", UsernameFlag: true, Password: []byte("guest"), PasswordFlag: true,
-		Properties: &paho.ConnectProperties{MaximumPacketSize: new(uint32(1000))},
+		Properties: &paho.ConnectProperties{MaximumPacketSize: new(uint32(1000)), SessionExpiryInterval: new(uint32(3600))},
 	}))(t)
 	defer c.Disconnect(&paho.Disconnect{})
 	must.Get(c.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: "firmware", QoS: 1}}}))(t)
 	b.fill(t, "amq.topic", "firmware")
+	if got := <-received; got != "small" {
+		t.Fatalf("the device received %d bytes", len(got))
+	}
+}
+
+func TestOversizedMQTTMessageIsReportedAndDeadLettered(t *testing.T) {
+	t.Parallel()
+	b := startLimited(t)
+	must.Get(b.ch.QueueDeclare("too-large", true, false, false, false, nil))(t)
+	b.setDeadLetterPolicy(t, "^mqtt-")
+	b.publishToLimitedDevice(t)
 	b.awaitIdle(t, "too-large", 1)
 	b.AwaitLog(t, `maximum packet size.* topic=firmware .*dead-letter`)
 	if f := b.finding(t, "mqtt-"); !strings.Contains(f.Cause, "Maximum Packet Size") || !strings.Contains(f.Action, "dead-letter") {
 		t.Errorf("the finding is %+v", f)
 	}
+}
+
+func TestOversizedMQTTMessageIsKeptWithoutAPolicy(t *testing.T) {
+	t.Parallel()
+	b := startLimited(t, "--mqtt-keep-oversized")
+	b.publishToLimitedDevice(t)
+	b.recoverRetained(t, "mqtt-")
 }
