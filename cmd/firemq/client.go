@@ -25,6 +25,7 @@ const defaultURL = "fire://localhost"
 type clientFlags struct {
 	url, vhost string
 	certLogin  bool
+	asJSON     bool // messages are read or printed with their exact properties
 	clientTLS
 }
 
@@ -63,6 +64,7 @@ func (f *clientFlags) connect(ctx context.Context, onFlow func(paused bool)) (*f
 		return nil, usagef("--cert-login cannot use SCRAM; remove auth from --url")
 	}
 	cfg.OnFlow, cfg.CertificateLogin = onFlow, f.certLogin
+	cfg.ExactTypes = f.asJSON
 	if f.vhost != "" {
 		cfg.VHost = f.vhost
 	}

@@ -1,9 +1,13 @@
 package main
 
 import (
+	"bytes"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"os"
 	"strings"
 	"time"
@@ -27,6 +31,24 @@ type pubFlags struct {
 	persistent  bool
 	mandatory   bool
 	priority    uint8
+	userID      string
+}
+
+// batch is the messages of one command.
+type batch struct {
+	count    int
+	messages iter.Seq2[fire.Message, error]
+	onResult func(n uint64, err error) // see fire.PublisherOptions; may be nil
+}
+
+func copiesOf(m fire.Message, count int) batch {
+	return batch{count: count, messages: func(yield func(fire.Message, error) bool) {
+		for range count {
+			if !yield(m, nil) {
+				return
+			}
+		}
+	}}
 }
 
 func newPub(t terminal) *cobra.Command {
@@ -38,15 +60,25 @@ func newPub(t terminal) *cobra.Command {
 durable queue is then on disk. Pub uses the FireMQ protocol, or AMQP 0-9-1 if --url starts with
 amqp:// or amqps://.
 
-Without BODY or --file, the body is read from standard input.`,
+Without BODY or --file, the body is read from standard input.
+
+With --json, the input has the messages that sub --json prints. Pub checks all of them before it
+publishes the first. Each goes to its own exchange and routing key, unless you give a destination.`,
 		Example: `  firemq pub events order.created '{"id": 1}' --content-type application/json
   firemq pub --queue jobs "one task"
   firemq pub --queue jobs --count 10000 "load"
   cat payload.json | firemq pub --queue jobs
-  firemq pub --queue jobs --file payload.bin -H trace=abc`,
+  firemq pub --queue jobs --file payload.bin -H trace=abc
+  firemq pub --queue jobs --json --file messages.jsonl`,
 		RunE: func(c *cobra.Command, args []string) error {
 			if err := fromEnv(t, c.Flags()); err != nil {
 				return err
+			}
+			if f.asJSON {
+				return f.publishJSON(c, t, args)
+			}
+			if f.userID != "" {
+				return usagef("--user-id needs --json")
 			}
 			m, err := f.message(args, c)
 			if err != nil {
@@ -57,23 +89,23 @@ Without BODY or --file, the body is read from standard input.`,
 					return err
 				}
 			}
-			ctx, stop := interruptible(c.Context())
-			defer stop()
-			if strings.HasPrefix(f.url, "amqp://") || strings.HasPrefix(f.url, "amqps://") {
-				return f.publishAMQP(ctx, t, m)
+			if bytes.HasPrefix(m.Body, []byte(`{"body`)) && bytes.Contains(m.Body, []byte(`,"redelivered":`)) {
+				fmt.Fprintln(t.err, "warning: the output of sub --json is published as one body; add --json to publish its messages")
 			}
-			return f.publish(ctx, t, m)
+			return f.send(c.Context(), t, copiesOf(m, f.count))
 		},
 	}
 	flags := c.Flags()
 	flags.SortFlags = false
 	flags.StringVarP(&f.queue, "queue", "q", "", "publish directly to this `queue`")
 	flags.IntVarP(&f.count, "count", "n", 1, "number of copies to publish")
-	flags.StringVarP(&f.file, "file", "f", "", "read the body from this `file`")
+	flags.StringVarP(&f.file, "file", "f", "", "read the input from this `file`")
+	flags.BoolVar(&f.asJSON, "json", false, "read messages with their properties, as sub --json prints them")
+	flags.StringVar(&f.userID, "user-id", "", "with --json, the `action` for the property user_id: keep or remove")
 	flags.StringArrayVarP(&f.headers, "header", "H", nil, "message header, as `key=value`; repeatable")
 	flags.StringVar(&f.contentType, "content-type", "", "content type, such as application/json")
 	flags.BoolVar(&f.persistent, "persistent", true, "publish a persistent message, which survives a restart in a durable queue")
-	flags.BoolVar(&f.mandatory, "mandatory", false, "fail if no queue receives the message; implied by --queue")
+	flags.BoolVar(&f.mandatory, "mandatory", false, "fail if no queue receives the message; implied by --queue, and the default with --json")
 	flags.Uint8Var(&f.priority, "priority", 0, "message `priority`, 0 to 255")
 	f.clientFlags.add(flags)
 	return c
@@ -146,7 +178,16 @@ func (f *pubFlags) readBody(t terminal) ([]byte, error) {
 	return body, nil
 }
 
-func (f *pubFlags) publish(ctx context.Context, t terminal, m fire.Message) error {
+func (f *pubFlags) usesAMQP() bool {
+	return strings.HasPrefix(f.url, "amqp://") || strings.HasPrefix(f.url, "amqps://")
+}
+
+func (f *pubFlags) send(ctx context.Context, t terminal, b batch) error {
+	ctx, stop := interruptible(ctx)
+	defer stop()
+	if f.usesAMQP() {
+		return f.publishAMQP(ctx, t, b)
+	}
 	c, err := f.connect(ctx, func(paused bool) {
 		if paused {
 			fmt.Fprintln(t.err, blockedNotice)
@@ -157,22 +198,34 @@ func (f *pubFlags) publish(ctx context.Context, t terminal, m fire.Message) erro
 	}
 	defer c.Close()
 	begin := time.Now()
-	p := c.NewPublisher(fire.PublisherOptions{})
-	for range f.count {
-		if err := p.Publish(ctx, m); err != nil {
-			return explainFor(ctx, c, err, f.queue)
-		}
+	p := c.NewPublisher(fire.PublisherOptions{OnResult: b.onResult})
+	err = publishAll(ctx, p, b)
+	if errors.Is(err, errors.ErrUnsupported) {
+		return errors.New("the broker is too old for --json over the FireMQ protocol; use an amqp:// URL")
 	}
-	if err := p.Flush(ctx); err != nil {
+	// The confirms of the earlier messages count even after an error.
+	if err := cmp.Or(p.Flush(ctx), err); err != nil {
 		return explainFor(ctx, c, err, f.queue)
 	}
-	return f.report(t, time.Since(begin))
+	return b.report(t, time.Since(begin))
 }
 
-func (f *pubFlags) report(t terminal, took time.Duration) error {
-	text := count(f.count, "message") + " confirmed"
-	if f.count > 1 {
-		text += fmt.Sprintf(" in %.3f s, %s/s", took.Seconds(), thousands(float64(f.count)/took.Seconds(), 0))
+func publishAll(ctx context.Context, p *fire.Publisher, b batch) error {
+	for m, err := range b.messages {
+		if err == nil {
+			err = p.Publish(ctx, m)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (b batch) report(t terminal, took time.Duration) error {
+	text := count(b.count, "message") + " confirmed"
+	if b.count > 1 {
+		text += fmt.Sprintf(" in %.3f s, %s/s", took.Seconds(), thousands(float64(b.count)/took.Seconds(), 0))
 	}
 	_, err := fmt.Fprintln(t.out, text)
 	return err

@@ -10,11 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/transport"
-	fire "github.com/firemq/firemq/sdk/go"
 )
-
-// confirmWindow is the number of AMQP publishes between waits for their confirms.
-const confirmWindow = 1000
 
 // fireParameters would be ignored by the AMQP client, which would then send the password.
 var fireParameters = regexp.MustCompile(`[?&](auth=scram|compression=zstd)`)
@@ -64,8 +60,8 @@ func (f *clientFlags) dialAMQP(url string, timeout time.Duration) (*amqp.Connect
 	return conn, nil
 }
 
-// publishAMQP is publish for any AMQP 0-9-1 broker.
-func (f *pubFlags) publishAMQP(ctx context.Context, t terminal, m fire.Message) error {
+// publishAMQP is send for any AMQP 0-9-1 broker.
+func (f *pubFlags) publishAMQP(ctx context.Context, t terminal, messages batch) error {
 	conn, err := f.connectAMQP()
 	if err != nil {
 		return err
@@ -74,7 +70,7 @@ func (f *pubFlags) publishAMQP(ctx context.Context, t terminal, m fire.Message) 
 	defer func() { conn.CloseDeadline(time.Now().Add(time.Second)) }()
 	blocked := conn.NotifyBlocked(make(chan amqp.Blocking, 16))
 	begin, done := time.Now(), make(chan error, 1)
-	go func() { done <- sendAMQP(conn, m, f.count) }()
+	go func() { done <- sendAMQP(conn, messages) }()
 	for {
 		select {
 		case b, open := <-blocked:
@@ -89,51 +85,7 @@ func (f *pubFlags) publishAMQP(ctx context.Context, t terminal, m fire.Message) 
 			if err != nil {
 				return explain(err, f.queue)
 			}
-			return f.report(t, time.Since(begin))
+			return messages.report(t, time.Since(begin))
 		}
 	}
-}
-
-func sendAMQP(conn *amqp.Connection, m fire.Message, n int) error {
-	ch, err := conn.Channel()
-	if err == nil {
-		err = ch.Confirm(false)
-	}
-	if err != nil {
-		return err
-	}
-	confirms := ch.NotifyPublish(make(chan amqp.Confirmation, confirmWindow))
-	returns := ch.NotifyReturn(make(chan amqp.Return, confirmWindow))
-	closed := ch.NotifyClose(make(chan *amqp.Error, 1))
-	reason := func(err error) error {
-		if ch.IsClosed() {
-			if e := <-closed; e != nil {
-				return errors.New(e.Reason)
-			}
-		}
-		return err
-	}
-	p := amqp.Publishing{Body: m.Body, Headers: m.Headers, ContentType: m.Properties.ContentType}
-	if !m.Transient {
-		p.DeliveryMode = amqp.Persistent
-	}
-	if m.Properties.Priority != nil {
-		p.Priority = *m.Properties.Priority
-	}
-	for ; n > 0; n -= confirmWindow {
-		for range min(n, confirmWindow) {
-			if err := ch.Publish(m.Exchange, m.Key, m.Mandatory, false, p); err != nil {
-				return reason(err)
-			}
-		}
-		for range min(n, confirmWindow) {
-			if c := <-confirms; !c.Ack {
-				return reason(errors.New("the broker rejected a message; check the queue's length limit"))
-			}
-		}
-		if len(returns) > 0 { // a return precedes its confirm
-			return fire.ErrUnroutable
-		}
-	}
-	return nil
 }

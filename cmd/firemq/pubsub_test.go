@@ -3,14 +3,11 @@ package main
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"fmt"
 	"io"
-	"maps"
 	"net"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -141,7 +138,7 @@ func TestSubJSON(t *testing.T) {
 	command(t, url, "", "sub", "jobs", "--peek")
 	got := command(t, url, "", "sub", "jobs", "--count", "2", "--json")
 	want := `{"body":"<first>","exchange":"","routing_key":"jobs","redelivered":false,"properties":{"content_type":"text/plain"},"headers":{"empty":"","trace":"abc"}}
-{"body_base64":"/wA=","exchange":"amq.direct","routing_key":"key","redelivered":false,"properties":{"content_type":"a/b","content_encoding":"c","correlation_id":"d","reply_to":"e","expiration":60000,"message_id":"f","timestamp":1700000000,"type":"g","user_id":"guest","app_id":"h","priority":7},"headers":{"b":true,"list":["x",1],"map":{"k":0.5},"n":-5,"nil":null}}
+{"body_base64":"/wA=","exchange":"amq.direct","routing_key":"key","redelivered":false,"properties":{"content_type":"a/b","content_encoding":"c","correlation_id":"d","reply_to":"e","expiration":60000,"message_id":"f","timestamp":1700000000,"type":"g","user_id":"guest","app_id":"h","priority":7},"headers":{"b":true,"list":["x",1],"map":{"k":0.5},"n":-5,"nil":null},"header_types":{"list":[null,"int32"]},"transient":true}
 `
 	if got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
@@ -320,31 +317,6 @@ func TestSubKeepsWhatItCannotPrint(t *testing.T) {
 type broken struct{}
 
 func (broken) Write([]byte) (int, error) { return 0, net.ErrClosed }
-
-func TestJSONOfOddFloats(t *testing.T) {
-	inf := 1e300
-	v := jsonValue(map[string]any{"a": []any{inf * inf, 1.5}, "b": -inf * inf})
-	b, err := json.Marshal(v)
-	if err != nil || string(b) != `{"a":["+Inf",1.5],"b":"-Inf"}` {
-		t.Errorf("%s, %v", b, err)
-	}
-}
-
-// The keys of --json are those of the protocol's message properties.
-func TestJSONProperties(t *testing.T) {
-	b, err := json.Marshal(propertiesJSON{"a", "b", "c", "d", new(int64), "e", new(int64), "f", "g", "h", new(uint8)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	var m map[string]any
-	if err := json.Unmarshal(b, &m); err != nil {
-		t.Fatal(err)
-	}
-	want := []string{"app_id", "content_encoding", "content_type", "correlation_id", "expiration", "message_id", "priority", "reply_to", "timestamp", "type", "user_id"}
-	if got := slices.Sorted(maps.Keys(m)); !slices.Equal(got, want) {
-		t.Errorf("%q", got)
-	}
-}
 
 func TestPubAsKafkaOnlyUser(t *testing.T) {
 	const free = "127.0.0.1:0"

@@ -1,15 +1,12 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"math"
-	"unicode/utf8"
 
+	"github.com/firemq/firemq/cmd/firemq/internal/messagefile"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/spf13/cobra"
 )
@@ -17,9 +14,8 @@ import (
 // subFlags say what to read and how to print it.
 type subFlags struct {
 	clientFlags
-	count  int
-	peek   bool
-	asJSON bool
+	count int
+	peek  bool
 
 	offset, consumerName string
 	start                fire.Offset // parsed from offset
@@ -64,7 +60,7 @@ A stream keeps its messages. Sub prints only new ones, unless --offset selects a
 	flags.SortFlags = false
 	flags.IntVarP(&f.count, "count", "n", 0, "stop after this many messages; 0 for no limit")
 	flags.BoolVar(&f.peek, "peek", false, "print ready messages without consuming them")
-	flags.BoolVar(&f.asJSON, "json", false, "print one JSON object per line, with properties and headers")
+	flags.BoolVar(&f.asJSON, "json", false, "print one JSON object per line, with properties and headers, for pub --json")
 	flags.StringVar(&f.offset, "offset", "", "start of a stream: first, last, next, a number, an age (1h) or an RFC 3339 time")
 	flags.StringVar(&f.consumerName, "consumer-name", "", "resume a stream after the offset stored under this name, and store it on exit")
 	f.clientFlags.add(flags)
@@ -162,91 +158,17 @@ func (f *subFlags) print(t terminal, d *fire.Delivery) error {
 	return nil
 }
 
-// messageJSON is a message as sub --json prints it: one of Body and BodyBase64 is there.
-type messageJSON struct {
-	Body        *string        `json:"body,omitempty"`
-	BodyBase64  []byte         `json:"body_base64,omitempty"`
-	Exchange    string         `json:"exchange"`
-	RoutingKey  string         `json:"routing_key"`
-	Redelivered bool           `json:"redelivered"`
-	Offset      *uint64        `json:"offset,omitempty"` // streams only
-	Properties  propertiesJSON `json:"properties"`
-	Headers     map[string]any `json:"headers"`
-}
-
-// propertiesJSON has the keys of the FireMQ protocol.
-type propertiesJSON struct {
-	ContentType     string `json:"content_type,omitempty"`
-	ContentEncoding string `json:"content_encoding,omitempty"`
-	CorrelationID   string `json:"correlation_id,omitempty"`
-	ReplyTo         string `json:"reply_to,omitempty"`
-	Expiration      *int64 `json:"expiration,omitempty"` // ms
-	MessageID       string `json:"message_id,omitempty"`
-	Timestamp       *int64 `json:"timestamp,omitempty"` // seconds since the Unix epoch
-	Type            string `json:"type,omitempty"`
-	UserID          string `json:"user_id,omitempty"`
-	AppID           string `json:"app_id,omitempty"`
-	Priority        *uint8 `json:"priority,omitempty"`
-}
-
 func jsonLine(d *fire.Delivery) ([]byte, error) {
-	p, err := d.Properties()
+	p, exact, err := d.ExactProperties()
 	if err != nil {
 		return nil, err
 	}
-	headers, err := d.Headers()
-	if err != nil {
-		return nil, err
+	if !exact { // an older broker does not send the delivery mode, so assume the safe one
+		p.DeliveryMode = messagefile.Persistent
 	}
-	m := messageJSON{
-		Exchange: d.Exchange(), RoutingKey: d.Key(), Redelivered: d.Redelivered,
-		Properties: propertiesJSON{
-			ContentType: p.ContentType, ContentEncoding: p.ContentEncoding, CorrelationID: p.CorrelationID,
-			ReplyTo: p.ReplyTo, MessageID: p.MessageID, Type: p.Type, UserID: p.UserID, AppID: p.AppID, Priority: p.Priority,
-		},
-		Headers: make(map[string]any, len(headers)),
-	}
+	m := messagefile.Message{Exchange: d.Exchange(), RoutingKey: d.Key(), Properties: p, Body: d.Body, Redelivered: d.Redelivered}
 	if offset, ok := d.Offset(); ok {
 		m.Offset = &offset
 	}
-	if p.Expiration != nil {
-		m.Properties.Expiration = new(p.Expiration.Milliseconds())
-	}
-	if !p.Timestamp.IsZero() {
-		m.Properties.Timestamp = new(p.Timestamp.Unix())
-	}
-	for key, value := range headers {
-		m.Headers[key] = jsonValue(value)
-	}
-	if utf8.Valid(d.Body) {
-		m.Body = new(string(d.Body))
-	} else {
-		m.BodyBase64 = d.Body
-	}
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	if err := e.Encode(m); err != nil {
-		return nil, fmt.Errorf("%w: %w", errPrint, err)
-	}
-	return b.Bytes(), nil
-}
-
-// jsonValue replaces what JSON has no form for: floats that are no numbers become strings.
-func jsonValue(v any) any {
-	switch v := v.(type) {
-	case float64:
-		if math.IsNaN(v) || math.IsInf(v, 0) {
-			return fmt.Sprint(v)
-		}
-	case []any:
-		for i := range v {
-			v[i] = jsonValue(v[i])
-		}
-	case map[string]any:
-		for key := range v {
-			v[key] = jsonValue(v[key])
-		}
-	}
-	return v
+	return m.Encode()
 }

@@ -31,6 +31,7 @@ var arrows = map[string][]string{
 	// RabbitMQ's command lines.
 	"cmd/firemq/internal/rabbitmqctl":   {"cmd/firemq/internal/console", "internal/cluster/status", "internal/jsonobject", "broker/auth", "internal/apiclient", "internal/listeners", "internal/misspelt", "internal/plugins", "mgmt/api", "server", "cmd/firemq/internal/nodefiles"},
 	"cmd/firemq/internal/rabbitmqadmin": {"cmd/firemq/internal/console", "internal/apiclient", "internal/pemfile", "internal/transport", "mgmt/api"},
+	"cmd/firemq/internal/messagefile":   {"frames/fmq1", "frames/table"},
 	"cmd/firemq/internal/nodefiles":     {"server"},
 
 	"internal/adminsock":         {},
@@ -133,7 +134,7 @@ var arrows = map[string][]string{
 	"session/internal/driver":           {"internal/admission", "internal/flow", "internal/urgency", "broker", "broker/auth", "frames/table", "session"},
 	"session/amqp":                      {"broker", "broker/auth", "broker/message", "broker/queue", "frames/amqp", "frames/table", "pool", "session", "session/internal/driver", "session/amqp10"},
 	"session/amqp10":                    {"broker", "broker/auth", "broker/message", "broker/policy", "frames/table", "internal/frames/amqp10", "internal/frames/amqp10/filter", "session/internal/driver", "pool", "route", "session"},
-	"session/fmq1":                      {"internal/frames/zstdstream", "internal/wirecodec", "broker/auth", "internal/monotonic", "internal/flow", "broker", "broker/message", "broker/queue", "frames/fmq1", "frames/table", "pool", "session", "session/internal/driver"},
+	"session/fmq1":                      {"internal/frames/zstdstream", "internal/wirecodec", "broker/auth", "internal/monotonic", "internal/flow", "broker", "broker/message", "broker/queue", "frames/amqp", "frames/fmq1", "frames/table", "pool", "session", "session/internal/driver"},
 	"session/internal/endpoint":         {"internal/forwarded", "broker", "broker/message", "frames/table", "session/internal/driver", "internal/flow", "internal/websocket", "session"},
 	"session/mqtt":                      {"internal/monotonic", "internal/flow", "broker", "broker/message", "broker/policy", "frames/amqp", "frames/table", "session/internal/driver", "session/internal/endpoint", "internal/frames/mqtt", "route", "session"},
 	"internal/frames/mqtt":              {},
@@ -204,12 +205,12 @@ var arrows = map[string][]string{
 	"internal/firelogin":         {"frames/fmq1", "internal/scram"},
 	"internal/frames/zstdstream": {"frames/fmq1", "internal/websocket", "internal/wirecodec"},
 
-	"sdk/go":        {"internal/frames/zstdstream", "internal/firelogin", "frames/fmq1", "frames/table", "internal/transport"},
+	"sdk/go":        {"internal/frames/zstdstream", "internal/firelogin", "frames/amqp", "frames/fmq1", "frames/table", "internal/transport"},
 	"bench":         {"internal/frames/zstdstream", "internal/firelogin", "frames/amqp", "frames/fmq1", "frames/table", "internal/transport", "server"},
 	"bench/plot":    {},
 	"bench/paired":  {"frames/table", "mgmt/api", "internal/testca", "bench", "bench/plot", "internal/ports", "internal/procgroup", "frames/amqp", "internal/frames/mqtt"},
 	"bench/profile": {"bench", "server"},
-	"cmd/firemq":    {"internal/acl", "internal/offload", "broker/policy", "internal/apiclient", "internal/listeners", "cmd/firemq/internal/console", "cmd/firemq/internal/migrate", "internal/linkdef", "internal/backup", "internal/bucket", "internal/points", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/nodefiles", "cmd/firemq/internal/rabbitmqadmin", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
+	"cmd/firemq":    {"cmd/firemq/internal/messagefile", "frames/amqp", "frames/fmq1", "frames/table", "internal/acl", "internal/offload", "broker/policy", "internal/apiclient", "internal/listeners", "cmd/firemq/internal/console", "cmd/firemq/internal/migrate", "internal/linkdef", "internal/backup", "internal/bucket", "internal/points", "internal/vfs", "internal/cluster", "internal/ports", "internal/transport", "internal/cluster/status", "internal/procgroup", "internal/jsonobject", "bench", "bench/plot", "internal/adminsock", "internal/misspelt", "cmd/firemq/internal/nodefiles", "cmd/firemq/internal/rabbitmqadmin", "cmd/firemq/internal/rabbitmqctl", "mgmt/api", "sdk/go", "server", "internal/pemfile"},
 
 	"cmd/firemq/internal/console": {},
 	"cmd/firemq/internal/migrate": {
@@ -342,6 +343,7 @@ var homes = map[string][]string{
 	"github.com/pelletier/go-toml/v2":         {"cmd/firemq/internal/rabbitmqadmin", "server"},
 	"golang.org/x/net":                        {"test/internal/brokertest"},
 	"golang.org/x/time":                       {"test/conformance", "test/cluster", "internal/cluster", "internal/flow", "test/prometheus"},
+	"golang.org/x/text":                       {"cmd/firemq/internal/messagefile"},
 	"golang.org/x/term":                       {"cmd/firemq"},
 	"golang.org/x/tools":                      {"test/internal/vet"},
 	"github.com/coreos/go-systemd/v22":        {"cmd/firemq"},

@@ -40,6 +40,9 @@ type Config struct {
 	// Compression is "none" (the default) or "zstd", which saves bandwidth at the cost of CPU time. If
 	// the broker declines, the connection is uncompressed and OnError receives an error 540.
 	Compression string
+	// ExactTypes is for tools that copy messages. It keeps the header types of AMQP 0-9-1, such as int32
+	// and timestamp, in Delivery.ExactProperties. Publishing then needs Message.Exact and Reconnect.Off.
+	ExactTypes bool
 
 	// Fallbacks are the other nodes of a cluster, as host:port. The client tries Addr and these in
 	// turn. They share 10 s, or the shorter time that Dial's context allows.

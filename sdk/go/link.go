@@ -25,6 +25,7 @@ type link struct {
 	compressed bool          // immutable
 	heartbeat  time.Duration // immutable; 0: none
 	hasStreams bool          // immutable
+	exact      bool          // immutable
 	canPeek    bool          // immutable
 	since      time.Time     // immutable
 	in         *input        // owned by who reads

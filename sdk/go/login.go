@@ -55,6 +55,9 @@ func (l *link) login(c *Config) error {
 		},
 		MaxDelivery: fmq1.MaxDelivery,
 	}
+	if c.ExactTypes {
+		hello.Caps = append(hello.Caps, fmq1.CapAMQPProps)
+	}
 	login := c.loginOptions().Begin(&hello)
 	if _, err := l.conn.Write(fmq1.Append(c.preface(), fmq1.OpHello, &hello)); err != nil {
 		return err
@@ -90,6 +93,7 @@ func (l *link) login(c *Config) error {
 			l.compressed = c.loginOptions().Zstd() && slices.Contains(w.Caps, fmq1.CapZstd)
 			l.maxInput = max(w.MaxFrame, hello.MaxDelivery)
 			l.hasStreams = slices.Contains(w.Caps, fmq1.CapStreams)
+			l.exact = slices.Contains(w.Caps, fmq1.CapAMQPProps)
 			l.canPeek = slices.Contains(w.Caps, fmq1.CapPeek)
 			l.id, l.server = w.ConnID, w.Server.Name+" "+w.Server.Version
 			l.maxFrame, l.heartbeat = w.MaxFrame, time.Duration(w.Heartbeat)*time.Second

@@ -23,6 +23,9 @@ type Message struct {
 	// Headers are application headers. Values are what a field table holds: nil, bool, integers,
 	// floats, string, []byte, time.Time (sent as seconds), []any and map[string]any.
 	Headers map[string]any
+	// Exact replaces Properties and Headers with Config.ExactTypes. The message is transient only if
+	// Transient is set and its delivery mode is not 2. An older broker causes errors.ErrUnsupported.
+	Exact *table.Properties
 }
 
 // Properties describe a message. Empty strings and nil are absent.
@@ -110,6 +113,7 @@ type Delivery struct {
 
 	client   *Client
 	noAck    bool // there is nothing to acknowledge
+	exact    bool // props has the form of fmq1.CapAMQPProps
 	position position
 	exchange []byte
 	key      []byte
@@ -125,6 +129,10 @@ func (d *Delivery) Key() string { return string(d.key) }
 
 // Properties are the message's properties. The error says that the broker sent malformed ones.
 func (d *Delivery) Properties() (Properties, error) {
+	if d.exact {
+		t, _, err := d.ExactProperties()
+		return propertiesOf(&t), err
+	}
 	var t table.Properties
 	if len(d.props) > 0 {
 		if err := fmq1.DecodeProps(append([]byte(nil), d.props...), &t); err != nil {
@@ -137,6 +145,10 @@ func (d *Delivery) Properties() (Properties, error) {
 // Headers are the application headers, never nil: integers as int64, floats as float64, and bool,
 // string, []byte, []any, map[string]any and nil. The error says that the broker sent malformed ones.
 func (d *Delivery) Headers() (map[string]any, error) {
+	if d.exact {
+		p, _, err := d.ExactProperties()
+		return p.Headers.Map(), err
+	}
 	t, err := fmq1.DecodeTable(append([]byte(nil), d.headers...))
 	if err != nil {
 		return nil, err

@@ -281,7 +281,12 @@ func (c *Client) send(ctx context.Context, m *Message, p *Publisher) (w *waiter,
 		return nil, err
 	}
 	var props, headers []byte
-	if !m.Properties.empty() || len(m.Headers) > 0 {
+	if c.cfg.ExactTypes || m.Exact != nil {
+		props, err = m.exactProps(&c.cfg)
+		if err != nil {
+			return nil, err
+		}
+	} else if !m.Properties.empty() || len(m.Headers) > 0 {
 		b := scratch.Get().(*[]byte)
 		defer scratch.Put(b)
 		if props, headers, err = m.maps(b); err != nil {
@@ -296,6 +301,9 @@ func (c *Client) send(ctx context.Context, m *Message, p *Publisher) (w *waiter,
 	defer c.mu.Unlock()
 	if err := c.room(ctx, p, size); err != nil {
 		return nil, err
+	}
+	if m.Exact != nil && !c.exact() {
+		return nil, errExactUnsupported
 	}
 	if size > int(c.link.maxFrame) {
 		return nil, invalid("a message of %d bytes exceeds the broker's maximum frame size of %d", len(m.Body), c.link.maxFrame)

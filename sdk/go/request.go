@@ -161,7 +161,7 @@ func (c *Client) answer(f fmq1.Frame) error {
 		m.Tag += c.base.Load()
 		c.lastTag = max(c.lastTag, m.Tag)
 		r.got = ownGet(&m, f.Payload)
-		r.got.client = c
+		r.got.client, r.got.exact = c, c.exact()
 		r.cursor = string(m.Cursor)
 	}
 	w := c.calls[rid]

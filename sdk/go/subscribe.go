@@ -479,7 +479,7 @@ func (c *Client) deliver(f fmq1.Frame) error {
 	b.room(len(m.Exchange) + len(m.Key) + len(m.Props) + len(m.Headers) + len(f.Payload))
 	b.items = append(b.items, Delivery{
 		Tag: m.Tag, Redelivered: m.Redelivered, Body: b.keep(f.Payload), client: c, noAck: s.noAck, position: position{m.Offset, m.HasOffset},
-		exchange: b.keep(m.Exchange), key: b.keep(m.Key), props: b.keep(m.Props), headers: b.keep(m.Headers),
+		exchange: b.keep(m.Exchange), key: b.keep(m.Key), props: b.keep(m.Props), headers: b.keep(m.Headers), exact: c.exact(),
 	})
 	return nil
 }

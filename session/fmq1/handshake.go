@@ -17,6 +17,7 @@ var capabilities = []string{"confirms", "credit", "mandatory", "exchange-binding
 // optionalCapabilities are listed only to a client that lists them.
 var optionalCapabilities = []string{
 	wire.CapPeek, wire.CapStreams, wire.CapUpdateSecret, wire.CapRelease, wire.CapFlowPermits, wire.CapStreamID, wire.CapUTF8,
+	wire.CapAMQPProps,
 }
 
 // needsUTF8 includes the SDKs from before wire.CapUTF8 that cannot represent other text.
@@ -135,6 +136,7 @@ func (s *Session) finishLogin(m *wire.Hello, signature string) {
 	s.streams = slices.Contains(m.Caps, wire.CapStreams)
 	s.release = slices.Contains(m.Caps, wire.CapRelease)
 	s.streamID = slices.Contains(m.Caps, wire.CapStreamID)
+	s.amqpProps = slices.Contains(m.Caps, wire.CapAMQPProps)
 	s.permits.supported = slices.Contains(m.Caps, wire.CapFlowPermits)
 	if needsUTF8(m.Caps, s.peer.Info.Properties) {
 		s.text = new(escapers)

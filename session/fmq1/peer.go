@@ -154,7 +154,7 @@ func (s *Session) fields(m *message.Message, d *broker.Delivery) (exchange, key,
 
 // stored is m's property bytes in this protocol's encoding, with the counts of d unless it is nil.
 func (s *Session) stored(m *message.Message, d *broker.Delivery) []byte {
-	if m.Encoding == message.FMQ1 && !d.HasCounts() {
+	if m.Encoding == message.FMQ1 && !d.HasCounts() && !s.amqpProps {
 		return m.Props()
 	}
 	p, err := s.conn.Properties(m)
@@ -162,6 +162,9 @@ func (s *Session) stored(m *message.Message, d *broker.Delivery) []byte {
 		panic("BUG: fmq1: a message in a queue has malformed properties: " + err.Error())
 	}
 	d.AddCounts(&p)
+	if s.amqpProps {
+		return amqpMaps(&p)
+	}
 	b := wire.Codec{}.Append(s.converted[:0], &p)
 	if s.converted = b; cap(b) > keptScratch {
 		s.converted = nil

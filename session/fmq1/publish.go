@@ -68,6 +68,10 @@ func (s *Session) publish(f wire.Frame) {
 		return
 	}
 	s.carryOut()
+	if s.amqpProps {
+		s.publishAsAMQP(p, f.Payload)
+		return
+	}
 	s.args = broker.Publish{Seq: p.Seq, Mandatory: p.Mandatory}
 	attr := message.Attributes{
 		Encoding: message.FMQ1, Persistent: p.Persistent, Priority: p.Priority, HasHeaders: p.HasHeaders(), Expiration: p.Expiration,

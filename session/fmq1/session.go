@@ -76,6 +76,7 @@ type Session struct {
 	streams    bool         // the client listed wire.CapStreams
 	release    bool         // likewise wire.CapRelease
 	streamID   bool         // likewise wire.CapStreamID
+	amqpProps  bool         // likewise wire.CapAMQPProps
 	compressed bool         // memory is reserved for wire.CapZstd
 	scram      *scramLogin  // nil unless the client's proof is due
 	conn       *broker.Conn // immutable from the welcome on

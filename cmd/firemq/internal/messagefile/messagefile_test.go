@@ -1,0 +1,168 @@
+package messagefile
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"golang.org/x/text/encoding/unicode"
+	"pgregory.net/rapid"
+
+	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/seeded"
+)
+
+func readAll(file string) (list []*Message, err error) {
+	for m, err := range Read(strings.NewReader(file)) {
+		if err != nil {
+			return list, err
+		}
+		list = append(list, m)
+	}
+	return list, nil
+}
+
+func drawText(t *rapid.T) string { return string(rapid.SliceOfN(rapid.Byte(), 1, 8).Draw(t, "text")) }
+
+func drawValue(t *rapid.T, depth int) table.Value {
+	n := rapid.Uint64().Draw(t, "number")
+	choices := []table.Value{
+		table.VoidValue(), table.BoolValue(n%2 == 0), table.IntValue(-int64(n)), table.TimeValue(int64(n)), table.Int32Value(int32(n)),
+		table.StringValue(drawText(t)), table.BytesValue([]byte(drawText(t))), table.BytesValue(nil),
+		table.FloatValue(rapid.Float64().Draw(t, "float64")), table.FloatValue(float64(n)),
+		{Kind: table.Float32, Num: uint64(math.Float32bits(rapid.Float32().Draw(t, "float32")))},
+		{Kind: table.Int8, Num: uint64(int8(n))}, {Kind: table.Uint8, Num: uint64(uint8(n))},
+		{Kind: table.Int16, Num: uint64(int16(n))}, {Kind: table.Uint16, Num: uint64(uint16(n))},
+		{Kind: table.Uint32, Num: uint64(uint32(n))}, {Kind: table.Decimal, Num: uint64(uint32(n)), Scale: rapid.Byte().Draw(t, "scale")},
+	}
+	if depth > 0 && rapid.Bool().Draw(t, "nested") {
+		a, b := drawValue(t, depth-1), drawValue(t, depth-1)
+		choices = []table.Value{table.ArrayValue(a, b), table.TableValue(table.Table{{Name: "a", Value: a}, {Name: "b", Value: b}})}
+	}
+	return rapid.SampledFrom(choices).Draw(t, "value")
+}
+
+func TestMessagesSurviveAFile(t *testing.T) {
+	seeded.Check(t, func(t *rapid.T) {
+		want := &Message{Line: 1, Body: []byte(drawText(t)), Properties: table.Properties{
+			Has: table.AllPresent, Expiration: "0", Timestamp: rapid.Uint64().Draw(t, "timestamp"), Priority: rapid.Byte().Draw(t, "priority"),
+			DeliveryMode: rapid.Uint8Range(Transient, Persistent).Draw(t, "mode"), Headers: table.Table{{Name: drawText(t), Value: drawValue(t, 3)}},
+		}}
+		for _, f := range textFields(new(record), want) {
+			*f.value = drawText(t)
+		}
+		line, _ := want.Encode()
+		if got, err := readAll(string(line)); !reflect.DeepEqual(got, []*Message{want}) {
+			t.Fatalf("%s is read differently, error %v", line, err)
+		}
+	})
+}
+
+func TestOddFloatsAreStrings(t *testing.T) {
+	values, types := encodeTable(table.Table{
+		{Name: "a", Value: table.ArrayValue(table.FloatValue(math.Inf(1)), table.FloatValue(1.5))},
+		{Name: "b", Value: table.FloatValue(math.Inf(-1))},
+	})
+	got := must.Get(json.Marshal([]any{values, types}))(t)
+	if string(got) != `[{"a":["+Inf",1.5],"b":"-Inf"},{"a":["float64",null],"b":"float64"}]` {
+		t.Errorf("%s", got)
+	}
+}
+
+func TestPropertiesHaveTheKeysOfTheProtocol(t *testing.T) {
+	var m map[string]any
+	all := properties{"a", "b", "c", "d", new(uint64), "e", new(uint64), "f", "g", "h", new(uint8), ""}
+	must.Succeed(t, json.Unmarshal(must.Get(json.Marshal(all))(t), &m))
+	want := "[app_id content_encoding content_type correlation_id expiration message_id priority reply_to timestamp type user_id]"
+	if got := fmt.Sprint(slices.Sorted(maps.Keys(m))); got != want {
+		t.Error(got)
+	}
+}
+
+const (
+	first  = `{"body":"é }\"\\"}`
+	second = `{"body":"{\"b\":1,\"a\":2}"}`
+)
+
+func TestEditedFilesAreAccepted(t *testing.T) {
+	utf16 := func(order unicode.Endianness) string {
+		return must.Get(unicode.UTF16(order, unicode.UseBOM).NewEncoder().String(first + "\r\n" + second + "\r\n"))(t)
+	}
+	for file, secondLine := range map[string]int{
+		first + "\n" + second: 2,
+		"\ufeff" + first + "\r\n\r\n\ufeff" + second + " \r\n":             3,
+		"[\n" + first + ",\n" + second + ",\n]\n":                          3,
+		"# note\n" + first + "\n// " + first + "\n" + second:               4,
+		first + "\n{\n \"body\": {\n  \"b\": 1, \"a\": 2}\n}":              2,
+		first + `{"body":{"b":1,"a":2},"header_types":{"removed":"int8"}}`: 1,
+		utf16(unicode.LittleEndian):                                        2,
+		utf16(unicode.BigEndian):                                           2,
+	} {
+		got, err := readAll(file)
+		if err != nil || len(got) != 2 || string(got[0].Body) != `é }"\` || string(got[1].Body) != `{"b":1,"a":2}` || got[1].Line != secondLine {
+			t.Errorf("%q: %d messages, error %v", file, len(got), err)
+		}
+	}
+}
+
+var mistakes = map[string]string{
+	`hello`:                         `line 2: unexpected character 'h'`,
+	`{"body":"a}` + "\n":            `line 2: a string does not end`,
+	`{"body":"a"` + "\n" + first:    `line 3, in the message from line 2: an object starts`,
+	`{"body":"a"` + "\n":            `line 2: the file ends inside this message`,
+	"[" + first:                     `line 2: the file ends inside an array`,
+	"{\n\"body\": 'a'\n}":           `line 3, in the message from line 2: invalid JSON`,
+	"{\"body\":\"\xe9\"}":           `line 2: the text is not UTF-8`,
+	"{\x00\"\x00":                   `line 2: the file is binary`,
+	`{"body":"a","body":"b"}`:       `line 2: the key "body" is repeated`,
+	`{"body":"","body_base64":""}`:  `line 2: a message needs exactly one`,
+	`{"body":null}`:                 `line 2: a message needs exactly one`,
+	`{"body_base64":"plain text"}`:  `line 2: body_base64: illegal base64`,
+	`{"body":"","routingkey":"k"}`:  `line 2: unknown field "routingkey"`,
+	strings.Repeat(`{"body":`, 2e3): `line 2: objects are nested`,
+
+	`{"body":"","properties":{"priority":256}}`:                          `line 2: properties.priority must be a number from 0 to 255`,
+	`{"body":"","properties":{"expiration":315360000001}}`:               `line 2: the expiration`,
+	`{"body":"","exchange":"` + strings.Repeat("x", 256) + `"}`:          `line 2: exchange has 256 bytes`,
+	`{"body":"","headers":{"` + strings.Repeat("x", 256) + `":1}}`:       `line 2: a header's name`,
+	`{"body":"","headers":{"n":9223372036854775808}}`:                    `line 2: header "n": "9223372036854775808" is not a valid`,
+	`{"body":"","headers":{"n":[128]},"header_types":{"n":["int8"]}}`:    `line 2: header "n": item 1: "128" is not a valid`,
+	`{"body":"","headers":{"n":[1]},"header_types":{"n":["int8",null]}}`: `line 2: header "n": the array has 1 items and 2 types`,
+	`{"body":"","headers":{"n":true},"header_types":{"n":"int8"}}`:       `line 2: header "n": the value does not have the type`,
+	`{"body":"","headers":{"n":1},"header_types":{"n":"int"}}`:           `line 2: header "n": unknown type "int"; use int8`,
+}
+
+func TestErrorsNameTheirLine(t *testing.T) {
+	for mistake, want := range mistakes {
+		if _, err := readAll(first + "\n" + mistake); err == nil || !strings.HasPrefix(err.Error(), want) {
+			t.Errorf("%.80q: %v, want %s", mistake, err, want)
+		}
+	}
+}
+
+func FuzzRead(f *testing.F) {
+	f.Add(first + `{"body_base64":"/w==","headers":{"d":[1.50,"NaN"]},"header_types":{"d":["decimal","float32"]}}`)
+	for mistake := range mistakes {
+		f.Add(mistake)
+	}
+	f.Fuzz(func(t *testing.T, file string) {
+		list, err := readAll(file)
+		if err != nil && !strings.HasPrefix(err.Error(), "line ") {
+			t.Fatal(err)
+		}
+		for _, m := range list {
+			line := must.Get(m.Encode())(t)
+			again := must.Get(must.Get(readAll(string(line)))(t)[0].Encode())(t)
+			if !bytes.Equal(line, again) {
+				t.Fatalf("%s became %s", line, again)
+			}
+		}
+	})
+}
