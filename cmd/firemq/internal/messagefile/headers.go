@@ -203,13 +203,21 @@ func (t scalarType) parse(literal string) (table.Value, error) {
 		f, err := strconv.ParseFloat(literal, 64)
 		return table.FloatValue(f), err
 	case t.kind == table.Decimal:
-		whole, fraction, _ := strings.Cut(literal, ".")
-		n, err := strconv.ParseUint(whole+fraction, 10, 32)
-		if len(fraction) > math.MaxUint8 {
-			err = strconv.ErrRange
-		}
-		return table.Value{Kind: t.kind, Num: n, Scale: uint8(len(fraction))}, err
+		return parseDecimal(literal)
 	}
 	b, err := base64.StdEncoding.DecodeString(literal)
 	return table.Value{Kind: t.kind, Str: string(b)}, err
+}
+
+// parseDecimal also accepts an exponent, which jq and Python write for small numbers.
+func parseDecimal(literal string) (table.Value, error) {
+	mantissa, exponent, _ := strings.Cut(strings.ToLower(literal), "e")
+	whole, fraction, _ := strings.Cut(mantissa, ".")
+	shift, err := strconv.ParseInt(cmp.Or(exponent, "0"), 10, 16)
+	scale := len(fraction) - int(shift)
+	if err != nil || scale > math.MaxUint8 || whole == "" {
+		return table.Value{}, strconv.ErrSyntax
+	}
+	n, err := strconv.ParseUint(whole+fraction+strings.Repeat("0", max(-scale, 0)), 10, 32)
+	return table.Value{Kind: table.Decimal, Num: n, Scale: uint8(max(scale, 0))}, err
 }

@@ -76,6 +76,14 @@ func TestOddFloatsAreStrings(t *testing.T) {
 	}
 }
 
+func TestDecimalsWithAnExponent(t *testing.T) {
+	for literal, want := range map[string]string{"1.50E+00": "150e-2", "1e-05": "1e-5", "1.5e3": "1500e-0"} {
+		if got := must.Get(parseDecimal(literal))(t).String(); got != want {
+			t.Errorf("%s is %s, want %s", literal, got, want)
+		}
+	}
+}
+
 func TestPropertiesHaveTheKeysOfTheProtocol(t *testing.T) {
 	var m map[string]any
 	all := properties{"a", "b", "c", "d", new(uint64), "e", new(uint64), "f", "g", "h", new(uint8), ""}
@@ -100,7 +108,7 @@ func TestEditedFilesAreAccepted(t *testing.T) {
 		"\ufeff" + first + "\r\n\r\n\ufeff" + second + " \r\n":             3,
 		"[\n" + first + ",\n" + second + ",\n]\n":                          3,
 		"# note\n" + first + "\n// " + first + "\n" + second:               4,
-		first + "\n{\n \"body\": {\n  \"b\": 1, \"a\": 2}\n}":              2,
+		first + "\n{\n \"body\": {\n  \"b\": 1, \"a\": 2},\n}":             2,
 		first + `{"body":{"b":1,"a":2},"header_types":{"removed":"int8"}}`: 1,
 		utf16(unicode.LittleEndian):                                        2,
 		utf16(unicode.BigEndian):                                           2,

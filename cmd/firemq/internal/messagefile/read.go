@@ -156,6 +156,9 @@ func (s *scanner) readObject() error {
 		case '}':
 			open = open[:len(open)-1]
 		}
+		if previous == ',' && (c == '}' || c == ']') { // left by the removal of the last item
+			s.object[bytes.LastIndexByte(s.object, ',')] = ' '
+		}
 		previous = c
 	}
 	return nil
