@@ -30,7 +30,7 @@ type limitedBroker struct {
 }
 
 func startLimited(t *testing.T, flags ...string) limitedBroker {
-	b := brokertest.Start(t, brokertest.Options{Listeners: []string{"mqtt", "stomp", "stream"}, Flags: append(flags, "--max-frame", "100KiB")})
+	b := brokertest.Start(t, brokertest.Options{Data: t.TempDir(), Listeners: []string{"mqtt", "stomp", "stream"}, Flags: append(flags, "--max-frame", "100KiB")})
 	return connectLimited(t, b)
 }
 
