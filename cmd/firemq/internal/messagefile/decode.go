@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"reflect"
 	"strconv"
 	"strings"
 
@@ -48,12 +47,12 @@ func decode(object []byte) (*Message, error) {
 // explain replaces the errors of encoding/json that name Go's types.
 func explain(err error) error {
 	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		wanted := map[reflect.Kind]string{
-			reflect.String: "a string in quotes", reflect.Slice: "a string in base64", reflect.Bool: "true or false",
-			reflect.Uint8: "a number from 0 to 255", reflect.Uint64: "a whole number, without quotes or a sign",
-			reflect.Map: "an object", reflect.Struct: "an object",
+		wanted := map[string]string{
+			"string": "a string in quotes", "slice": "a string in base64", "bool": "true or false",
+			"uint8": "a number from 0 to 255", "uint64": "a whole number, without quotes or a sign",
+			"map": "an object", "struct": "an object",
 		}
-		return fmt.Errorf("%s must be %s", strings.TrimPrefix(e.Field, "record."), wanted[e.Type.Kind()])
+		return fmt.Errorf("%s must be %s", strings.TrimPrefix(e.Field, "record."), wanted[e.Type.Kind().String()])
 	}
 	if _, ok := errors.AsType[base64.CorruptInputError](err); ok {
 		return fmt.Errorf("body_base64: %w; put plain text in body instead", err)
