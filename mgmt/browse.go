@@ -40,7 +40,7 @@ func browseMessages(r *request) error {
 type browser func(*broker.Conn, *broker.Browse, func(*broker.Browsed) bool) (broker.Page, *broker.Error)
 
 func (r *request) browseWith(browse browser, a *broker.Browse, g *getter) error {
-	page := api.Browse{Messages: []api.Browsed{}}
+	page := api.Browse{Messages: []api.Browsed{}, ByCause: r.has("source_queue") || r.has("reason")}
 	return r.act(func(c *broker.Conn) error {
 		now, size, taken := time.Now().UnixMilli(), 0, 0
 		var bad error

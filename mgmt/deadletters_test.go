@@ -56,3 +56,12 @@ func TestRetainedCursorSurvivesRetries(t *testing.T) {
 		t.Errorf("second page starts at %d, want %d; more: %t", rest.Messages[0].Sequence, all[100].Sequence, rest.More)
 	}
 }
+
+func TestGroupingNeedsReadPermissionAndReadyMessages(t *testing.T) {
+	c := start(t)
+	c.want(201, "PUT", "/queues/%2F/dead", object{})
+	const path = "/queues/%2F/dead/dead-letters"
+	c.responds("GET "+path, nil, 200, `"groups":[]`)
+	c.responds("GET "+path+"?state=unacked", nil, 400, "only ready messages")
+	c.addUser("blind", "administrator").grant("/", ".*", ".*", "^$").want(401, "GET", path, nil)
+}

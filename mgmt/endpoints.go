@@ -63,6 +63,7 @@ func endpoints() []endpoint {
 		{path: "/queues/{vhost}/{queue}/bindings", level: vhostUser, get: listQueueBindings},
 		{path: "/queues/{vhost}/{queue}/contents", write: vhostUser, delete: purgeQueue, destructive: onDelete},
 		{path: "/queues/{vhost}/{queue}/messages", level: vhostUser, get: browseMessages},
+		{path: "/queues/{vhost}/{queue}/dead-letters", level: vhostUser, get: groupDeadLetters},
 		{path: "/queues/{vhost}/{queue}/messages/copy", write: vhostUser, post: transfer(broker.Copy), destructive: onPost},
 		{path: "/queues/{vhost}/{queue}/messages/move", write: vhostUser, post: transfer(broker.Move), destructive: onPost},
 		{path: "/queues/{vhost}/{queue}/messages/delete", write: vhostUser, post: transfer(broker.Delete), destructive: onPost},

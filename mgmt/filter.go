@@ -18,7 +18,7 @@ import (
 // property are NAME=VALUE or NAME, and may be given more than once.
 func (r *request) filter() (*broker.Filter, error) {
 	b := make(body)
-	for _, name := range [...]string{"exchange", "routing_key", "record_key", "body", "older_than", "newer_than", "use_regex"} {
+	for _, name := range [...]string{"exchange", "routing_key", "record_key", "body", "source_queue", "reason", "older_than", "newer_than", "use_regex"} {
 		if r.has(name) {
 			b[name] = r.query(name)
 		}
@@ -45,6 +45,7 @@ func (r *request) filter() (*broker.Filter, error) {
 //
 //	exchange, routing_key     texts; with use_regex routing_key is an expression, as all up to the next
 //	body                      a part of it
+//	source_queue, reason      where and why it was last dead-lettered
 //	headers, properties       objects of name and value; null: it must be there; a list: all must match
 //	older_than, newer_than    seconds, with a precision of milliseconds
 func filterOf(b body) (*broker.Filter, error) {
@@ -70,13 +71,9 @@ func filterOf(b body) (*broker.Filter, error) {
 		*to = t
 		return nil
 	}
-	if err := text("routing_key", &f.Key); err != nil {
-		return nil, err
-	}
-	if err := text("record_key", &f.RecordKey); err != nil {
-		return nil, err
-	}
-	if err := text("body", &f.Body); err != nil {
+	err = cmp.Or(text("routing_key", &f.Key), text("record_key", &f.RecordKey), text("body", &f.Body),
+		text("source_queue", &f.SourceQueue), text("reason", &f.Reason))
+	if err != nil {
 		return nil, err
 	}
 	if _, ok := b["exchange"]; ok {
@@ -158,7 +155,7 @@ var propertyNames = func() (names []string) {
 }()
 
 // filterKeys are those of filterOf.
-var filterKeys = []string{"exchange", "routing_key", "body", "headers", "properties", "older_than", "newer_than", "use_regex"}
+var filterKeys = []string{"exchange", "routing_key", "body", "headers", "properties", "source_queue", "reason", "older_than", "newer_than", "use_regex"}
 
 // known refuses keys that mean nothing: a misspelt filter must not pick all messages.
 func known(b body, keys ...string) error {

@@ -163,7 +163,7 @@ func emptyPattern(filter body) string {
 	keys := []string{"body"}
 	regex, _ := filter.Bool("use_regex", false)
 	if regex { // otherwise it must be equal
-		keys = append(keys, "routing_key")
+		keys = append(keys, "routing_key", "source_queue", "reason")
 	}
 	for _, key := range keys {
 		_, given := filter[key]

@@ -204,6 +204,11 @@ func (x *ctl) call(method, path string, body any, header ...string) ([]byte, err
 func (x *ctl) exchange(method, path string, body any, header ...string) ([]byte, http.Header, error) {
 	ctx, stop := interruptible(x.c.Context())
 	defer stop()
+	return x.exchangeContext(ctx, method, path, body, header...)
+}
+
+// exchangeContext is exchange for a verb that handles interrupts itself.
+func (x *ctl) exchangeContext(ctx context.Context, method, path string, body any, header ...string) ([]byte, http.Header, error) {
 	ctx, cancel := context.WithTimeout(ctx, ctlTimeout+x.brokerWait)
 	defer cancel()
 	client, err := x.connect()
@@ -346,6 +351,8 @@ func refused(r *apiclient.Refusal, path string) error {
 		text = "this broker accepts only ages in whole seconds: round the age, or upgrade the broker"
 	case strings.HasPrefix(text, "allow_drops is not known"), strings.HasPrefix(text, "selection is not known"):
 		text = "this broker does not support --allow-drops and --selection: upgrade it"
+	case strings.HasPrefix(text, "source_queue is not known"), strings.HasPrefix(text, "reason is not known"):
+		text = errNoCauses.Error()
 	case status == http.StatusTooManyRequests:
 		text += ": wait a second, then retry with the correct --user and --pass"
 	}

@@ -17,6 +17,7 @@ import (
 // pick is what chooses messages: the flags of a search.
 type pick struct {
 	exchange, key, body  string
+	sourceQueue, reason  string
 	headers, properties  []string
 	olderThan, newerThan ageFlag
 	regex                bool
@@ -30,11 +31,13 @@ func (p *pick) flags(c *cobra.Command) {
 	f.StringVar(&p.exchange, "exchange", "", "match messages published to this exchange; amq.default is the default exchange")
 	f.StringArrayVarP(&p.headers, "header", "H", nil, "match a header by `name=value`, or by name alone; repeatable")
 	f.StringArrayVar(&p.properties, "property", nil, "match a property such as content_type or message_id, as `name=value`; repeatable")
+	f.StringVar(&p.sourceQueue, "source-queue", "", "match messages that were last dead-lettered from this `queue`")
+	f.StringVar(&p.reason, "reason", "", "match dead letters by their last `reason`: rejected, expired, maxlen or delivery_limit")
 	f.Var(&p.olderThan, "older-than", "minimum time in the queue, in seconds or such as 500ms, 12m, 48h or 7d")
 	f.Var(&p.newerThan, "newer-than", "maximum time in the queue")
-	f.BoolVar(&p.regex, "regex", false, "treat the key, body and values as regular expressions (RE2)")
+	f.BoolVar(&p.regex, "regex", false, "treat the key, body, source queue, reason and values as regular expressions (RE2)")
 	c.PreRunE = func(*cobra.Command, []string) error { return p.refuseRepeats() }
-	for _, name := range []string{"body", "key", "exchange", "older-than", "newer-than"} {
+	for _, name := range []string{"body", "key", "exchange", "source-queue", "reason", "older-than", "newer-than"} {
 		flag := f.Lookup(name)
 		flag.Value = &notedValue{Value: flag.Value, name: "--" + name, uses: &p.uses}
 		flag.DefValue = ""
@@ -91,12 +94,12 @@ func (p *pick) refuseRepeats() error {
 // object is the filter as a body of a request has it, empty for none.
 func (p *pick) object(c *cobra.Command) map[string]any {
 	m := make(map[string]any)
-	for name, v := range map[string]string{"body": p.body, "key": p.key, "exchange": p.exchange} {
+	for name, v := range map[string]string{"body": p.body, "key": p.key, "exchange": p.exchange, "source-queue": p.sourceQueue, "reason": p.reason} {
 		if c.Flags().Changed(name) {
 			if name == "key" {
 				name = "routing_key"
 			}
-			m[name] = v
+			m[strings.ReplaceAll(name, "-", "_")] = v
 		}
 	}
 	if p.exchange == exchangePath("") { // older brokers know only the empty name

@@ -38,6 +38,9 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 		if err := api.Decode(answer, b); err != nil {
 			return nil, fmt.Errorf("invalid response from the management API: %w", err)
 		}
+		if (q.Has("source_queue") || q.Has("reason")) && !b.ByCause {
+			return nil, errNoCauses
+		}
 		return b, nil
 	}
 	look := func(queue string, q url.Values) error {
@@ -142,7 +145,7 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 		return w.Flush()
 	})
 	unacked.Flags().IntVar(&count, "count", 100, "maximum number of messages")
-	return []*cobra.Command{browse, search, unacked}
+	return []*cobra.Command{browse, search, unacked, x.deadLettersVerb()}
 }
 
 // age is ms for people.

@@ -2,9 +2,11 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -13,6 +15,8 @@ import (
 
 // transferBatch is the number of messages per request.
 const transferBatch = 10_000
+
+var errTransferInterrupted = errors.New("interrupted")
 
 // transfer is a verb that copies, moves, deletes or replays messages.
 type transfer struct {
@@ -23,7 +27,7 @@ type transfer struct {
 	sequences                []int64
 	selection                string
 	all, through, allowDrops bool
-	limit                    int
+	limit, rate              int
 }
 
 func (x *ctl) transferVerbs() []*cobra.Command {
@@ -44,6 +48,7 @@ func (x *ctl) transferVerb(action, participle, use, short string) *cobra.Command
 	f.StringVar(&v.selection, "selection", "", "select only messages that existed when --dry-run or browse --json printed this `token`")
 	f.BoolVar(&v.all, "all", false, "select all messages, unless a filter is given")
 	f.IntVar(&v.limit, "limit", 1_000_000, "maximum number of messages")
+	f.IntVar(&v.rate, "rate", 0, "maximum `number` of messages per second (default unlimited)")
 	f.BoolVar(&x.dryRun, "dry-run", false, dryRunUsage)
 	if action != "delete" {
 		f.BoolVar(&v.allowDrops, "allow-drops", false, "continue when a full destination drops messages")
@@ -71,7 +76,7 @@ func (v *transfer) run(args []string) error {
 	case err == nil:
 		v.warnOfMissing(&total)
 		err = v.failure(&total)
-	case total.Done == 0:
+	case total.Done == 0 && err != errTransferInterrupted:
 		return err
 	default:
 		total.Reason = err.Error()
@@ -99,6 +104,8 @@ func (v *transfer) body(args []string) (map[string]any, error) {
 	switch {
 	case changed("selection") && v.selection == "":
 		return nil, usagef("--selection is empty: pass the token from --dry-run or browse --json")
+	case changed("rate") && v.rate < 1:
+		return nil, usagef("--rate must be at least 1 message per second; omit it for no limit")
 	case v.all:
 	case len(filter) == 0 && len(v.sequences) == 0:
 		return nil, usagef("select messages with --all, --sequence or a filter such as --body: see %s --help", v.c.CommandPath())
@@ -135,6 +142,9 @@ func (v *transfer) showPreview(path string, body map[string]any) error {
 	}
 	r := preview.Transfer
 	summary := v.progress(r) + ".\n"
+	if v.rate > 0 && r.Done > v.rate {
+		summary += fmt.Sprintf("At %d per second, that takes about %s.\n", v.rate, v.timeFor(r.Done).Round(time.Second))
+	}
 	if r.More {
 		summary += "More messages may match beyond --limit or the preview's time limit.\n"
 	}
@@ -148,9 +158,13 @@ func (v *transfer) showPreview(path string, body map[string]any) error {
 // sendBatches returns the sum of the responses, also after an error.
 func (v *transfer) sendBatches(path string, body map[string]any) (api.Transferred, error) {
 	var total api.Transferred
-	for {
-		body["limit"] = min(v.limit-total.Done, transferBatch)
-		p, err := v.call("POST", path, body)
+	ctx, stop := interruptible(v.c.Context())
+	defer stop()
+	for ctx.Err() == nil {
+		began := time.Now()
+		body["limit"] = min(v.limit-total.Done, transferBatch, cmp.Or(v.rate, transferBatch))
+		// The broker would finish an abandoned request, and its messages would be missing from the count.
+		p, _, err := v.exchangeContext(context.WithoutCancel(ctx), "POST", path, body)
 		if _, refused := errors.AsType[*refusal](err); err != nil && !refused && total.Done > 0 {
 			err = fmt.Errorf("%w; the last request may also have taken effect", err)
 		}
@@ -171,7 +185,20 @@ func (v *transfer) sendBatches(path string, body map[string]any) (api.Transferre
 			return total, nil
 		}
 		body["cursor"] = r.Cursor // it also excludes the messages that arrived after the first request
+		select {
+		case <-ctx.Done():
+		case <-time.After(v.timeFor(r.Done) - time.Since(began)): // per batch, so no burst follows a stall
+		}
 	}
+	return total, errTransferInterrupted
+}
+
+// timeFor returns how long n messages take at --rate.
+func (v *transfer) timeFor(n int) time.Duration {
+	if v.rate == 0 {
+		return 0
+	}
+	return time.Duration(n) * time.Second / time.Duration(v.rate)
 }
 
 // warnOfMissing does not fail the command, so that a script can repeat a deletion.

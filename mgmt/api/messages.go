@@ -10,6 +10,28 @@ type Browse struct {
 	Stream *StreamPage `json:"stream,omitempty"`
 	// Selection ties an action on the page's sequence numbers to this run of this queue.
 	Selection string `json:"selection,omitempty"`
+	// ByCause confirms the filters source_queue and reason, which an older broker ignores.
+	ByCause bool `json:"by_cause,omitempty"`
+}
+
+// DeadLetters is a page of a queue's ready messages, counted by cause. A client adds up the pages.
+type DeadLetters struct {
+	Groups   []DeadLetterGroup `json:"groups"`
+	Others   int               `json:"others"`    // messages without a readable x-death header
+	NotReady Inventory         `json:"not_ready"` // of the whole queue; these are not counted
+	Scanned  int               `json:"scanned"`
+	Cursor   string            `json:"cursor"`
+	More     bool              `json:"more"`
+}
+
+// DeadLetterGroup is the messages that were last dead-lettered from one queue for one reason.
+type DeadLetterGroup struct {
+	SourceQueue   string `json:"source_queue"`
+	SourceMissing bool   `json:"source_missing"`
+	Reason        string `json:"reason"`
+	Messages      int    `json:"messages"`
+	OldestAt      int64  `json:"oldest_at"` // Unix ms of the arrival in this queue; 0: unknown
+	NewestAt      int64  `json:"newest_at"`
 }
 
 // Browsed is one message as it is in its queue. Ages are in ms, times in Unix ms.

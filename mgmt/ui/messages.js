@@ -1,5 +1,6 @@
 // What the pages of queues and exchanges have in common: publishing, reading and binding.
 import { del, exchangeName, get, path, post } from "./api.js";
+import { deadLetters } from "./deadletters.js";
 import { badge, button, bytes, card, duration, fill, h, link, num, objectFacts, plural, table } from "./dom.js";
 import { ask, form, without } from "./form.js";
 import { pagedList } from "./list.js";
@@ -46,7 +47,13 @@ const DEEDS = {
   delete: { title: "Delete", done: "deleted", kind: "danger", text: "This cannot be undone." },
 };
 
-const STEP = 5000; // messages of one request: so often progress is shown, and Cancel is heard
+const STEP = 5000; // messages of one request: so often progress is shown, and Stop is heard
+
+/** Waits for ms, or until the signal aborts. @param {number} ms @param {AbortSignal} signal */
+const pause = (ms, signal) => new Promise((resolve) => {
+  signal.onabort = resolve;
+  setTimeout(resolve, signal.aborted ? 0 : ms);
+});
 
 /** Returns the conditions of filterOf in words. @param {Record<string, any>} f */
 function describeFilter(f) {
@@ -54,6 +61,7 @@ function describeFilter(f) {
   const pairs = (noun, all = {}) => Object.entries(all).flatMap(([name, texts]) => texts.map((text) => `the ${noun} ${name}${text === null ? "" : ` = ${value(text)}`}`));
   return [
     f.body && `${value(f.body)} in the body`, f.routing_key && `the routing key ${value(f.routing_key)}`, f.exchange && `the exchange "${f.exchange}"`,
+    f.source_queue && `the source queue ${value(f.source_queue)}`, f.reason && `the reason ${value(f.reason)}`,
     ...pairs("header", f.headers), ...pairs("property", f.properties),
     f.older_than >= 0 && `an age of at least ${f.older_than} s`, f.newer_than >= 0 && `an age of at most ${f.newer_than} s`,
   ].filter(Boolean).join(" and ");
@@ -63,7 +71,7 @@ function describeFilter(f) {
 
 // treat asks how, and then treats messages in steps until it is through or the user leaves. picked are sequence numbers;
 // without any, all that fit the filter are meant. then is called when something was done.
-function treat(vhost, queue, name, { picked, selection, filter }, then) {
+function treat(vhost, queue, name, { picked = [], selection, filter, limit = 1000, rate }, then) {
   const deed = DEEDS[name];
   const which = picked.length > 0 ? { sequences: picked, selection } : filter ? { filter } : { all: true };
   const whichText = picked.length > 0 ? (picked.length === 1 ? "Applies to the selected message." : `Applies to the ${num(picked.length)} selected messages.`)
@@ -78,15 +86,22 @@ function treat(vhost, queue, name, { picked, selection, filter }, then) {
     picked.length === 0 && t.more && "More messages may match.",
   ];
   /** @type {import("./preview.js").Perform} */
-  const perform = async ({ where, body }, { transfer: shown }, progress) => {
+  const perform = async ({ where, body }, { transfer: shown }, progress, { rate = Infinity }) => {
     const pinned = { ...body, selection: shown.selection, allow_drops: shown.dropped > 0 ? body.allow_drops : undefined };
     const total = { done: 0, failed: 0, dropped: 0, more: true };
+    const unfinished = () => total.more && total.done < shown.done;
+    const stop = new AbortController(); // it lets the current request finish, so the count is exact
+    const report = () => fill(progress, h("p", {}, `${num(total.done)} of ${num(shown.done)} ${deed.done}…`), h("div", {}, button("Stop", () => stop.abort())));
+    report();
     try {
-      while (total.more && total.done < shown.done && progress.isConnected) {
-        const next = await post(where, { ...pinned, cursor: total.cursor, limit: Math.min(STEP, shown.done - total.done) });
+      while (unfinished() && progress.isConnected && !stop.signal.aborted) {
+        const began = performance.now();
+        const next = await post(where, { ...pinned, cursor: total.cursor, limit: Math.min(STEP, rate, shown.done - total.done) });
         for (const counter of ["done", "failed", "dropped"]) total[counter] += next[counter];
         Object.assign(total, { more: next.more, cursor: next.cursor, reason: total.reason ?? next.reason });
-        fill(progress, `${num(total.done)} ${deed.done}…`);
+        report();
+        const wait = began + (1000 * next.done) / rate - performance.now();
+        if (wait > 0 && unfinished()) await pause(wait, stop.signal);
       }
     } catch (e) {
       if (total.done === 0) throw e;
@@ -99,23 +114,25 @@ function treat(vhost, queue, name, { picked, selection, filter }, then) {
     }
     const { done, failed, dropped, reason } = total;
     const told = [
-      `${num(done)} ${deed.done}.`, dropped > 0 && `The destination dropped ${num(dropped)}.`,
+      unfinished() && "Stopped.", `${num(done)} ${deed.done}.`, dropped > 0 && `The destination dropped ${num(dropped)}.`,
       failed > 0 && `${num(failed)} failed and ${failed === 1 ? "remains" : "remain"} in the queue.`, ...caveats(total),
     ].filter(Boolean).join(" ");
-    if ((failed > 0 || reason || gone(total) > 0) && progress.isConnected) throw new Error(told);
+    if ((failed > 0 || reason || gone(total) > 0 || unfinished()) && progress.isConnected) throw new Error(told);
     return told;
   };
   previewDialog({
     title: `${deed.title} messages`, text: `${whichText} ${deed.text}`, verb: deed.title, kind: deed.kind ?? "primary",
     fields: [
       deed.to && { name: "to", label: "Destination queue", required: true },
-      picked.length === 0 && { name: "limit", label: "Maximum", type: "number", value: 1000, min: 1, required: true },
+      picked.length === 0 && { name: "limit", label: "Maximum", type: "number", value: limit, min: 1, required: true },
+      name !== "delete" && { name: "rate", label: "Messages per second", type: "number", value: rate, min: 1, placeholder: "Unlimited" },
       deed.through && { name: "through_exchange", label: "Republish to the original exchange", type: "checkbox", hint: "Routes by the current bindings instead of directly to the original queue" },
       name !== "delete" && { name: "allow_drops", label: "Allow drops", type: "checkbox", hint: "Continues when a full destination drops messages" },
     ].filter(Boolean),
-    request: (v) => ({ method: "POST", where: `/queues${path(vhost, queue)}/messages/${name}`, body: { limit: picked.length, ...which, ...v } }),
-    details: ({ transfer: t }) => [
+    request: (v) => ({ method: "POST", where: `/queues${path(vhost, queue)}/messages/${name}`, body: { limit: picked.length, ...which, ...v, rate: undefined } }),
+    details: ({ transfer: t }, { rate }) => [
       `${plural(t.done, "message")} will be ${deed.done}.`, t.failed > 0 && `${num(t.failed)} cannot be ${deed.done}:`, ...caveats(t),
+      t.done > rate && `That takes about ${duration((1000 * t.done) / rate)}. Keep this dialog open.`,
     ].filter(Boolean),
     perform, done: (told) => told,
   });
@@ -133,7 +150,7 @@ function named(...texts) {
 
 // filterOf is a search as the body of a request has it; undefined if it is for all messages.
 function filterOf(v) {
-  const filter = without({ body: v.body, routing_key: v.routing_key, exchange: v.exchange, headers: named(v.header, v.header2), properties: named(v.property), older_than: v.older_than, newer_than: v.newer_than });
+  const filter = without({ body: v.body, routing_key: v.routing_key, exchange: v.exchange, source_queue: v.source_queue, reason: v.reason, headers: named(v.header, v.header2), properties: named(v.property), older_than: v.older_than, newer_than: v.newer_than });
   return Object.keys(filter).length > 0 ? { ...filter, use_regex: v.use_regex } : undefined;
 }
 
@@ -166,8 +183,23 @@ function browser(ctx, vhost, queue, stream) {
     if (stale) fill(target, "Press Browse to apply the search first.");
     else fill(target, n > 0 ? `${num(n)} selected` : `none selected: applies to all ${filter ? "matching" : "ready"} messages`);
   };
+  const reload = () => {
+    browse(last).catch((e) => fill(said, e.message));
+    causes.refresh();
+    ctx.refresh();
+  };
+  const causes = deadLetters(vhost, queue, {
+    Show: (cause) => {
+      el.reset();
+      for (const [name, value] of Object.entries({ ...cause, count: last.count })) el.elements[name].value = value;
+      el.querySelector("details").open = true;
+      el.requestSubmit();
+      el.scrollIntoView();
+    },
+    "Replay group…": (cause, limit) => treat(vhost, queue, "replay", { filter: cause, limit, rate: 100 }, reload),
+  });
   tools.append(h("label", { class: "inline" }, all, "Select all shown"), target, h("div", { class: "buttons" }, Object.entries(DEEDS).map(([name, deed]) =>
-    h("button", { type: "button", class: `small ${deed.kind ?? ""}`, onclick: () => treat(vhost, queue, name, { picked: picked(), selection, filter }, () => (browse(last).catch((e) => fill(said, e.message)), ctx.refresh())) }, `${deed.title}…`))));
+    h("button", { type: "button", class: `small ${deed.kind ?? ""}`, onclick: () => treat(vhost, queue, name, { picked: picked(), selection, filter }, reload) }, `${deed.title}…`))));
   const page = async (query, cursor) => {
     const where = `/queues${path(vhost, queue)}/messages`;
     const request = ++requests;
@@ -215,11 +247,13 @@ function browser(ctx, vhost, queue, stream) {
       title: "More filters", fields: [
         { name: "count", label: "Messages per page", type: "number", value: 20, min: 1, max: 1000, required: true },
         { name: "exchange", label: "Exchange", hint: "amq.default for the default exchange" },
+        { name: "source_queue", label: "Source queue", hint: "of a dead letter" },
+        { name: "reason", label: "Reason", hint: "rejected, expired, maxlen or delivery_limit" },
         { name: "header2", label: "Second header", hint: "Both conditions must match" },
         { name: "property", label: "Property", hint: "name, or name=value" },
         { name: "older_than", label: "Min age (s)", type: "number", min: 0, step: 0.001 },
         { name: "newer_than", label: "Max age (s)", type: "number", min: 0, step: 0.001 },
-        { name: "use_regex", label: "Regular expressions", type: "checkbox", hint: "for body, routing key and values" },
+        { name: "use_regex", label: "Regular expressions", type: "checkbox", hint: "for body, routing key, source queue, reason and values" },
       ],
     },
   });
@@ -228,7 +262,7 @@ function browser(ctx, vhost, queue, stream) {
   browse({ count: 20, state: stream ? "stored" : "ready" }).catch((e) => fill(said, e.message));
   const note = stream ? "Browsing does not affect consumers or stored offsets."
     : "Browsing does not change message order, delivery counts or redelivered flags. You can move, copy, replay or delete ready messages.";
-  return [h("p", { class: "note" }, note), el, said, gaps, !stream && tools, out, more];
+  return [!stream && card("Dead letters", causes.content), card("Browse and search", h("p", { class: "note" }, note), el, said, gaps, !stream && tools, out, more)];
 }
 
 // holders lists who has the messages that are not acknowledged, those first that were delivered first.
@@ -254,7 +288,7 @@ function holders(vhost, queue) {
 }
 
 // messagesOf are the ways to see the messages of a queue.
-export const messagesOf = (ctx, vhost, queue, stream) => [card("Browse and search", browser(ctx, vhost, queue, stream)),
+export const messagesOf = (ctx, vhost, queue, stream) => [browser(ctx, vhost, queue, stream),
   !stream && [card("Unacknowledged messages", holders(vhost, queue)), card("Peek or take", reader(ctx, vhost, queue))]];
 
 // reader shows or takes the first messages of a queue. A peek browses, because a requeue would count

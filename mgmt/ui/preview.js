@@ -7,7 +7,7 @@ import { confirmation, dialog, form } from "./form.js";
 /** @typedef {Record<string, any>} Values */
 /** @typedef {Record<string, any>} Preview See mgmt/api/preview.go. */
 /** @typedef {{ method: string, where: string, body?: any }} Request */
-/** @typedef {(request: Request, shown: Preview, progress: HTMLElement) => Promise<any>} Perform */
+/** @typedef {(request: Request, shown: Preview, progress: HTMLElement, values: Values) => Promise<any>} Perform */
 
 /**
  * @typedef {object} Action
@@ -18,7 +18,7 @@ import { confirmation, dialog, form } from "./form.js";
  * @property {string} [typed] Text that the user must type first.
  * @property {object[]} [fields] Changing one discards the preview.
  * @property {(values: Values) => Request | Promise<Request>} request
- * @property {(preview: Preview) => string[]} [details] Sentences to show before the effects.
+ * @property {(preview: Preview, values: Values) => string[]} [details] Sentences to show before the effects.
  * @property {Perform} [perform] For an action that does not accept max-lost.
  * @property {(response: any, values: Values) => string | Promise<string>} done Returns the toast.
  */
@@ -71,7 +71,7 @@ export function previewDialog(action) {
       const preview = await fetchPreview(await action.request(values), signal);
       signal.throwIfAborted();
       shown = { values, preview };
-      fill(effects, describe(preview, action.details?.(preview)));
+      fill(effects, describe(preview, action.details?.(preview, values)));
       effects.scrollIntoView({ block: "nearest" });
       confirm.updateButtons();
     } catch (e) {
@@ -88,7 +88,7 @@ export function previewDialog(action) {
     const { values, preview } = shown;
     options.inert = true;
     try {
-      const response = await (action.perform ?? guarded)(await action.request(values), preview, effects);
+      const response = await (action.perform ?? guarded)(await action.request(values), preview, effects, values);
       return await action.done(response, values);
     } catch (e) {
       discard(); // a part may have been done, so a second attempt needs a new preview

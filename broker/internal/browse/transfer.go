@@ -67,9 +67,25 @@ type Executor interface {
 // limits of req apply to all batches together. Errors: PreconditionFailed (a stale selection), and
 // those of x.
 func (b *Browser) Select(req *Transfer, result *Transferred, x Executor) *base.Error {
+	selection, err := b.restrict(req)
+	if err != nil {
+		return err
+	}
+	result.Page = Page{Next: req.From, More: true, Selection: selection}
+	if req.From.place.Key >= minShifted { // BeforeSequence was given a shifted number
+		result.Next = BeforeSequence(b.Numbering.shiftFrom)
+	}
+	err = b.runBatches(req, result, x)
+	result.Next.selection = selection
+	result.More = result.More && !x.Stopped()
+	return err
+}
+
+// restrict limits later scans to the selection of req, which it returns.
+func (b *Browser) restrict(req *Transfer) (Selection, *base.Error) {
 	selection := cmp.Or(req.From.selection, req.Selection, b.selectAll())
 	if selection.run != b.Numbering.run {
-		return base.Errorf(base.PreconditionFailed,
+		return selection, base.Errorf(base.PreconditionFailed,
 			"the selection is from another queue, or from before a restart or failover; select the messages again")
 	}
 	b.covers = func(m *Browsed) bool {
@@ -77,14 +93,7 @@ func (b *Browser) Select(req *Transfer, result *Transferred, x Executor) *base.E
 		unseen := req.Sequences == nil && req.Selection.mayBeUnseen(m, b.requeues)
 		return selection.covers(m, req.Deed) && !unseen
 	}
-	result.Page = Page{Next: req.From, More: true, Selection: selection}
-	if req.From.place.Key >= minShifted { // BeforeSequence was given a shifted number
-		result.Next = BeforeSequence(b.Numbering.shiftFrom)
-	}
-	err := b.runBatches(req, result, x)
-	result.Next.selection = selection
-	result.More = result.More && !x.Stopped()
-	return err
+	return selection, nil
 }
 
 func (b *Browser) runBatches(req *Transfer, result *Transferred, x Executor) *base.Error {
@@ -136,9 +145,10 @@ func (req *Transfer) withinLimits(result *Transferred) bool {
 // Origin is the route that a message took before it was last dead-lettered. Its strings may alias
 // the message.
 type Origin struct {
-	Exchange, Queue string
-	Keys            [][]byte         // at least one
-	Properties      table.Properties // for routing the message again
+	Cause
+	Exchange   string
+	Keys       [][]byte         // at least one
+	Properties table.Properties // for routing the message again
 }
 
 // Origin reads the x-death header of m.Msg. A publisher can set that header, so the caller must
@@ -148,6 +158,11 @@ func (b *Browser) Origin(m *Browsed) (Origin, *base.Error) {
 	if err != nil {
 		return Origin{}, base.Errorf(base.InternalError, "the properties of message %d cannot be read", m.Seq)
 	}
+	return originOf(m, props)
+}
+
+// originOf is the one rule by which messages are replayed, grouped and filtered by cause.
+func originOf(m *Browsed, props table.Properties) (Origin, *base.Error) {
 	deaths, _ := props.Headers.Get("x-death")
 	if deaths.Kind != table.Array || len(deaths.List) == 0 || deaths.List[0].Kind != table.Nested {
 		return Origin{}, base.Errorf(base.PreconditionFailed, "message %d is not a dead letter: it has no x-death", m.Seq)
@@ -156,13 +171,16 @@ func (b *Browser) Origin(m *Browsed) (Origin, *base.Error) {
 	exchange, _ := latest.Get("exchange")
 	from, _ := latest.Get("queue")
 	keys, _ := latest.Get("routing-keys")
-	o := Origin{Exchange: exchange.Str, Queue: from.Str, Properties: props}
+	o := Origin{Cause: Cause{from.Str, "unknown"}, Exchange: exchange.Str, Properties: props}
+	if reason, _ := latest.Get("reason"); isName(reason) && reason.Str != "" {
+		o.Reason = reason.Str
+	}
 	for _, key := range keys.List {
 		if isName(key) {
 			o.Keys = append(o.Keys, []byte(key.Str))
 		}
 	}
-	if !isName(exchange) || from.Kind != table.String || len(o.Keys) == 0 {
+	if !isName(exchange) || !isName(from) || from.Str == "" || len(o.Keys) == 0 {
 		return Origin{}, base.Errorf(base.PreconditionFailed, "x-death of message %d does not name its origin", m.Seq)
 	}
 	return o, nil
