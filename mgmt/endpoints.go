@@ -92,6 +92,8 @@ func endpoints() []endpoint {
 		{path: "/stream/super-streams", level: member, get: listSuperStreams},
 		{path: "/stream/super-streams/{vhost}", level: vhostUser, get: listSuperStreams},
 		{path: "/stream/super-streams/{vhost}/{name}", level: vhostUser, write: vhostUser, get: getSuperStream, put: putSuperStream, delete: deleteSuperStream, destructive: onDelete},
+		{path: "/stream/super-streams/{vhost}/{name}/topic-settings", level: vhostUser, get: getSuperStreamSettings},
+		{path: "/queues/{vhost}/{queue}/topic-settings", level: vhostUser, get: getStreamSettings},
 		{path: "/stream/{vhost}/{queue}/tracking", level: vhostUser, get: getStreamTracking},
 		{path: "/stream/{vhost}/{queue}/offsets/{name}", write: vhostUser, put: putStreamOffset},
 

@@ -27,7 +27,7 @@ func (r *request) withKafkaGroups(respond func([]stats.KafkaGroup) error) error 
 		return r.unavailable(errLeaderChanged.Error())
 	}
 	var groups []stats.KafkaGroup
-	name, stream := r.vars["name"], r.query("stream")
+	name, stream, onlyTopic := r.vars["name"], r.query("stream"), r.query("topic")
 	for _, vhost := range r.visible() {
 		v := r.kafkaViewer(vhost)
 		if v == nil {
@@ -36,10 +36,11 @@ func (r *request) withKafkaGroups(respond func([]stats.KafkaGroup) error) error 
 		defer v.close()
 		wantGroup := func(id string) bool { return (name == "" || id == name) && v.sees(acl.Group, id) }
 		wantPartition := func(topic, queue string, foreign bool) bool {
-			return (stream == "" || queue == stream) && v.sees(acl.Topic, topic) && (!foreign || v.sees(acl.Topic, queue))
+			selected := (stream == "" || queue == stream) && (onlyTopic == "" || topic == onlyTopic)
+			return selected && v.sees(acl.Topic, topic) && (!foreign || v.sees(acl.Topic, queue))
 		}
 		for _, g := range stats.KafkaGroups(r.s.opt.Broker, hub, vhost, wantGroup, wantPartition) {
-			if g.PartitionCount > 0 || stream == "" {
+			if g.PartitionCount > 0 || stream == "" && onlyTopic == "" {
 				groups = append(groups, g)
 			}
 		}

@@ -31,16 +31,23 @@ func listSuperStreams(r *request) error {
 }
 
 func getSuperStream(r *request) error {
+	s, err := r.superStreamOf()
+	if err != nil {
+		return err
+	}
+	return r.ok(s.view(r))
+}
+
+func (r *request) superStreamOf() (*superStream, error) {
 	x, ok := r.s.opt.Broker.Exchange(r.vars["vhost"], r.vars["name"])
 	if !ok {
-		return missing
+		return nil, missing
 	}
 	partitions, ok := r.s.opt.Broker.SuperStream(&x)
 	if !ok || r.hidesTopic(x.VHost, x.Name) {
-		return missing
+		return nil, missing
 	}
-	s := superStream{x.VHost, x.Name, partitions}
-	return r.ok(s.view(r))
+	return &superStream{x.VHost, x.Name, partitions}, nil
 }
 
 func (s *superStream) view(r *request) api.SuperStream {

@@ -58,3 +58,15 @@ type KafkaTransactionPartition struct {
 	Partition int32  `json:"partition"`
 	Stream    string `json:"stream"`
 }
+
+// TopicSettings has the storage settings in effect for a stream or super stream.
+type TopicSettings struct {
+	Partitions int               `json:"partitions"` // of the Kafka topic with its name; 0 if there is none
+	Variants   []SettingsVariant `json:"variants"`   // several if its streams differ
+}
+
+// SettingsVariant is the streams that have the same settings.
+type SettingsVariant struct {
+	Streams  []string          `json:"streams"`
+	Settings map[string]string `json:"settings"` // by Kafka's names
+}

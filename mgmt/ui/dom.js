@@ -64,6 +64,9 @@ export const plural = (n, noun, nouns = `${noun}s`) => `${num(n)} ${n === 1 ? no
 export const compact = (n) => (n < 10_000 ? (Number.isInteger(n) ? whole : tenth).format(n) : short.format(n));
 export const rate = (r) => (r ? `${compact(Math.abs(r) < 10 ? r : Math.round(r))}/s` : "0/s");
 
+/** @param {string[]} names */
+export const firstNames = (names) => names.slice(0, 3).join(", ") + (names.length > 3 ? ` and ${num(names.length - 3)} more` : "");
+
 export function bytes(n) {
   if (n === undefined || n === null || n < 0) return "–";
   const units = ["B", "KiB", "MiB", "GiB", "TiB"];

@@ -1,6 +1,6 @@
 // Kafka consumer groups and their lag.
 import { del, get, path, post } from "./api.js";
-import { anchor, button, card, fill, h, heading, link, num, plural, table } from "./dom.js";
+import { anchor, button, card, fill, firstNames, h, heading, link, num, plural, table } from "./dom.js";
 import { ask, formDialog, without } from "./form.js";
 import { listPage } from "./list.js";
 
@@ -14,12 +14,13 @@ const LAG = { ...count("Lag", "lag"), sort: "lag", phone: true };
 const NAME = { title: "Group", sort: "name", class: "name", cell: (g) => anchor(g.name, "streams", "kafka", g.vhost, g.name) };
 const STATE = { ...text("State", "state"), sort: "state" };
 const MEMBERS = { ...count("Members", "member_count"), sort: "member_count" };
-const TOPICS = { title: "Topics", class: "source", cell: ({ topics }) => topics.slice(0, 3).join(", ") + (topics.length > 3 ? ` and ${num(topics.length - 3)} more` : "") };
+const TOPICS = { title: "Topics", class: "source", cell: ({ topics }) => firstNames(topics) };
 
-export async function groupsOfStream(q, signal) {
-  const page = await get(GROUPS + path(q.vhost), { ...BY_LAG, stream: q.name, paginate: true, page: 1, page_size: 500, columns: TOTALS }, signal);
+/** Counts the lag in one stream or topic. @param {string} vhost @param {{ stream?: string, topic?: string }} only @param {AbortSignal} signal */
+export async function groupsOf(vhost, only, signal) {
+  const page = await get(GROUPS + path(vhost), { ...BY_LAG, ...only, paginate: true, page: 1, page_size: 500, columns: TOTALS }, signal);
   const omitted = page.total_count - page.item_count;
-  return page.total_count > 0 && card("Kafka groups", table("Groups", [NAME, LAG, STATE, MEMBERS], page.items),
+  return (page.total_count > 0 || only.topic) && card("Kafka groups", table("Groups", [NAME, LAG, STATE, MEMBERS], page.items, "No groups are visible."),
     omitted > 0 && h("p", { class: "quiet" }, `${num(omitted)} more are not shown.`));
 }
 

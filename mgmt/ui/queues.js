@@ -4,10 +4,11 @@ import { Chart, drawLengths, drawRates, rangeSelect, window } from "./chart.js";
 import { anchor, badge, button, bytes, card, date, duration, facts, fill, h, heading, link, num, objectFacts, plural, rate, table, tile, toast } from "./dom.js";
 import { ask, formDialog, without } from "./form.js";
 import { findingsFor } from "./health.js";
-import { groupsOfStream } from "./kafka.js";
+import { groupsOf } from "./kafka.js";
 import { listPage } from "./list.js";
 import { binder, bindingList, messagesOf, publisher, tabs } from "./messages.js";
 import { previewDialog } from "./preview.js";
+import { topicSettings } from "./topicsettings.js";
 
 const MARKS = {
   "x-message-ttl": ["TTL", "Message TTL"], "x-expires": ["Exp", "Queue expiry"],
@@ -136,9 +137,12 @@ export const consumerTable = (list, ofChannel) => table("Consumers", list.every(
 // streamClients lists what only a stream has. A user without the read permission sees no offsets.
 async function streamClients(q, signal) {
   const where = path(q.vhost, q.name);
-  const [groups, publishers, { offsets = {} }] = await Promise.all([groupsOfStream(q, signal), get(`/stream/publishers${where}`, {}, signal), get(`/stream${where}/tracking`, {}, signal).catch(() => ({}))]);
+  const [groups, settings, publishers, { offsets = {} }] = await Promise.all([
+    groupsOf(q.vhost, { stream: q.name }, signal), topicSettings(`/queues${where}`, signal),
+    get(`/stream/publishers${where}`, {}, signal), get(`/stream${where}/tracking`, {}, signal).catch(() => ({})),
+  ]);
   const counter = (title, kind) => ({ title, num: true, class: kind, cell: (p) => num(p[title.toLowerCase()]) });
-  return [groups, card("Publishers", table("Publishers", [
+  return [groups, settings, card("Publishers", table("Publishers", [
     { title: "Name", cell: (p) => p.reference || `unnamed (${p.publisher_id})` },
     counter("Published"), counter("Confirmed", "optional"), counter("Errored"),
     { title: "Connection", cell: (p) => connectionLink(p.connection_details.name) },

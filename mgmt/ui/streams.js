@@ -2,12 +2,13 @@
 import { get, path, put } from "./api.js";
 import { anchor, button, bytes, card, fill, h, heading, link, num, plural, table, withTabs } from "./dom.js";
 import { formDialog, without } from "./form.js";
-import { kafkaGroups } from "./kafka.js";
+import { groupsOf, kafkaGroups } from "./kafka.js";
 import { listPage } from "./list.js";
 import { exchangeLink } from "./messages.js";
 import { previewDialog } from "./preview.js";
 import { queueLink } from "./queues.js";
 import { topicSearch } from "./topicsearch.js";
+import { topicSettings } from "./topicsettings.js";
 
 const SUPER = "/stream/super-streams";
 
@@ -73,9 +74,10 @@ function superStream(ctx, vhost, name) {
   const refresh = async (signal) => {
     const s = await get(where, {}, signal);
     names = [...new Set(s.partitions.map((p) => p.name))]; // a stream can have several keys
+    const cards = await Promise.all([groupsOf(vhost, { topic: name }, signal), topicSettings(where, signal)]);
     fill(partitions, h("p", { class: "note" }, "The exchange ", exchangeLink(vhost, name), ` routes to ${plural(s.partition_count, "stream")} with ${plural(s.messages, "message")}.`,
       s.offloaded_bytes > 0 && ` ${bytes(s.local_bytes)} is on disk, and ${bytes(s.offloaded_bytes)} is offloaded.`),
-      card("Partitions", table("Partitions", [
+      cards, card("Partitions", table("Partitions", [
         { title: "Stream", cell: (p) => queueLink({ vhost, name: p.name }) },
         { title: "Key", cell: (p) => p.binding_key },
         ...FIGURES.map((c) => ({ ...c, class: c.phone ? "" : "optional" })),

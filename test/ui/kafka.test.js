@@ -24,6 +24,7 @@ test("the list of groups leads to the partition with the lag", async (t) => {
   await page.getByRole("row", { name: "audit 3 Empty 0" }).waitFor();
   await page.getByText("1 in Kafka groups").waitFor();
   assert.equal(await page.locator(".tile", { hasText: "Max lag" }).locator("strong").textContent(), "5");
+  await page.getByText("Kafka clients see 1 partition.").waitFor();
   await checkPage(page, "kafka-stream");
 });
 
@@ -51,8 +52,8 @@ test("a group is found among 1,000, reset and deleted", async (t) => {
   await page.getByText("1–50 of 999").waitFor();
 });
 
-test("a topic's page finds a key in all partitions", async (t) => {
-  await api("PUT", "/stream/super-streams/%2F/prices", { partitions: 3 });
+test("a topic's page shows groups and settings, and finds a key in all partitions", async (t) => {
+  await api("PUT", "/policies/%2F/week", { pattern: "^prices-2$", definition: { "max-age": "7D" } });
   const publish = (partition, headers, payload) => api("POST", "/exchanges/%2F/prices/publish", {
     routing_key: String(partition), properties: { headers }, payload, payload_encoding: "string",
   });
@@ -61,6 +62,9 @@ test("a topic's page finds a key in all partitions", async (t) => {
   await publish(2, { "x-kafka-key": "<b>tea", "x-kafka-null-value": true }, "");
   const page = await open(t, { hash: "#/streams/super/%2F/prices" });
   await page.getByText("routes to 3 streams").waitFor();
+  await page.getByRole("row", { name: "group-0 74 Empty 0" }).waitFor();
+  await page.locator(".settings", { hasText: "prices-2" }).getByText("604800000 (7 d 0 h)").waitFor();
+  await checkPage(page, "kafka-topic");
   await button(page, "Search").click();
   await page.getByText("50 shown, 50 scanned; 3 partitions not finished.").waitFor();
   await button(page, "More").click();

@@ -14,7 +14,7 @@ import (
 )
 
 // TestKafkaGroups runs kafka.test.js with 5 records, a group that has committed 2, and a group whose
-// member has committed nothing. 998 further groups read an empty topic.
+// member has committed nothing. 998 further groups read an empty topic, and one also reads "prices".
 func TestKafkaGroups(t *testing.T) {
 	t.Parallel()
 	brokertest.Need(t, "/usr/bin/chromium")
@@ -39,6 +39,8 @@ func TestKafkaGroups(t *testing.T) {
 	}
 	must(kadm.NewClient(k).CommitAllOffsets(ctx, "audit", kadm.Offsets{"orders": {0: {At: 2}}}))
 	broker.API.Call(t, "PUT", "/api/queues/%2F/archive", `{"durable": true, "arguments": {"x-queue-type": "stream"}}`)
+	broker.API.Call(t, "PUT", "/api/stream/super-streams/%2F/prices", `{"partitions": 3}`)
+	must(kadm.NewClient(k).CommitAllOffsets(ctx, "group-0", kadm.Offsets{"prices": {0: {}}}))
 	for i := range 998 {
 		must(kadm.NewClient(k).CommitAllOffsets(ctx, fmt.Sprint("group-", i), kadm.Offsets{"archive": {0: {}}}))
 	}

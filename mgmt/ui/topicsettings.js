@@ -1,0 +1,28 @@
+// The settings in effect for a stream or super stream, under Kafka's names.
+import { get } from "./api.js";
+import { bytes, card, duration, facts, firstNames, h, plural } from "./dom.js";
+
+const SPECIAL = { "-1": "unlimited", "9223372036854775807": "unlimited", "-2": "same as retention" };
+
+/** @param {string} name @param {string} value */
+function readable(name, value) {
+  if (Object.hasOwn(SPECIAL, value)) return SPECIAL[value];
+  if (name.endsWith(".bytes")) return `${value} (${bytes(Number(value))})`;
+  return name.endsWith(".ms") && value >= 1000 ? `${value} (${duration(Number(value))})` : value;
+}
+
+/** @param {string} where The path of the stream or super stream. @param {AbortSignal} signal */
+export async function topicSettings(where, signal) {
+  try {
+    const { partitions, variants } = await get(`${where}/topic-settings`, {}, signal);
+    return card("Topic settings",
+      h("p", { class: "note" }, partitions > 0 && `Kafka clients see ${plural(partitions, "partition")}. `,
+        "These values are in effect, including policies and defaults.", variants.length > 1 && " They differ between the partitions."),
+      variants.map(({ streams, settings }) => h("div", { class: "settings" },
+        variants.length > 1 && h("h3", {}, firstNames(streams)),
+        facts(Object.entries(settings).map(([name, value]) => [name, readable(name, value)])))));
+  } catch (e) {
+    if (!e.status) throw e;
+    return card("Topic settings", h("p", { class: "note" }, `The settings are not available: ${e.message}`));
+  }
+}
