@@ -68,6 +68,7 @@ func endpoints() []endpoint {
 		{path: "/queues/{vhost}/{queue}/messages/move", write: vhostUser, post: transfer(broker.Move), destructive: onPost},
 		{path: "/queues/{vhost}/{queue}/messages/delete", write: vhostUser, post: transfer(broker.Delete), destructive: onPost},
 		{path: "/queues/{vhost}/{queue}/messages/replay", write: vhostUser, post: transfer(broker.Replay), destructive: onPost},
+		{path: "/queues/{vhost}/{queue}/messages/republish", write: vhostUser, large: true, post: republish},
 		{path: "/queues/{vhost}/{queue}/retries/release", write: vhostUser, post: releaseRetries},
 		{path: "/queues/{vhost}/{queue}/pause", write: vhostUser, put: pauseQueue(true)},
 		{path: "/queues/{vhost}/{queue}/resume", write: vhostUser, put: pauseQueue(false)},

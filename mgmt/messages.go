@@ -73,6 +73,13 @@ func publish(r *request) error {
 	if err != nil {
 		return err
 	}
+	return r.publishConfirmed(func(c *broker.Conn) (*broker.Publish, error) {
+		return c.NewPublish(props, x.Name, key, payload), nil
+	})
+}
+
+// publishConfirmed publishes the message that build returns, and responds whether it was routed.
+func (r *request) publishConfirmed(build func(*broker.Conn) (*broker.Publish, error)) error {
 	if r.s.opt.Broker.Alarmed() {
 		return r.unavailable("The broker is low on memory or disk: publishing is blocked")
 	}
@@ -86,7 +93,10 @@ func publish(r *request) error {
 		if e := ch.Confirms(); e != nil {
 			return refusal(e)
 		}
-		p := c.NewPublish(props, x.Name, key, payload)
+		p, err := build(c)
+		if err != nil {
+			return err
+		}
 		p.Seq, p.Mandatory = 1, true
 		if e = ch.Publish(p); e == nil {
 			_, e = c.EndTurn()

@@ -173,6 +173,8 @@ var arrows = map[string][]string{
 	"internal/bucket/buckettest": {"internal/bucket"},
 
 	// What joins and shows them.
+	"mgmt/internal/headerpatch": {"frames/table"},
+
 	"mgmt/internal/httpd":    {"internal/admission", "internal/forwarded"},
 	"mgmt/internal/jsonview": {"mgmt/api"},
 	"mgmt/internal/stats":    {"internal/monotonic", "broker", "session/kafka", "mgmt/api"},
@@ -181,7 +183,7 @@ var arrows = map[string][]string{
 		"internal/acl", "internal/admission", "internal/listeners", "internal/monotonic",
 		"session/mqtt", "session/kafka", "internal/frames/kafka",
 		"internal/linkdef", "broker/definitions", "broker/pattern", "internal/jsonobject",
-		"mgmt/internal/httpd", "mgmt/internal/jsonview", "mgmt/internal/metrics", "mgmt/internal/stats",
+		"mgmt/internal/headerpatch", "mgmt/internal/httpd", "mgmt/internal/jsonview", "mgmt/internal/metrics", "mgmt/internal/stats",
 		"broker", "broker/auth", "broker/message", "broker/policy", "broker/queue", "frames/table", "journal", "mgmt/api", "pool",
 		"internal/cluster/status", "internal/forwarded", "route", "internal/tlsnames", "internal/phash2",
 	},

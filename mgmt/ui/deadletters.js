@@ -33,7 +33,7 @@ const age = (at) => (at ? duration(Date.now() - at) : "–");
 /**
  * Counts only on request, because that reads every message. refresh repeats an earlier count.
  * @param {string} vhost @param {string} queue
- * @param {Record<string, (cause: Cause, messages: number) => void>} actions The buttons of a group, by label.
+ * @param {Record<string, (cause: Cause) => void>} actions The buttons of a group, by label.
  */
 export function deadLetters(vhost, queue, actions) {
   const status = h("p", { class: "quiet", "aria-live": "polite" });
@@ -45,8 +45,8 @@ export function deadLetters(vhost, queue, actions) {
     { title: "Oldest", num: true, class: "optional", cell: (g) => age(g.oldest_at) },
     { title: "Newest", num: true, class: "optional", cell: (g) => age(g.newest_at) },
     {
-      title: "Actions", class: "act", cell: ({ source_queue, reason, messages }) => h("div", { class: "buttons" },
-        Object.entries(actions).map(([label, run]) => button(label, () => run({ source_queue, reason }, messages), "small"))),
+      title: "Actions", class: "act", cell: ({ source_queue, reason }) => h("div", { class: "buttons" },
+        Object.entries(actions).map(([label, run]) => button(label, () => run({ source_queue, reason }), "small"))),
     },
   ];
   let counts = 0;

@@ -196,7 +196,7 @@ function browser(ctx, vhost, queue, stream) {
       el.requestSubmit();
       el.scrollIntoView();
     },
-    "Replay group…": (cause, limit) => treat(vhost, queue, "replay", { filter: cause, limit, rate: 100 }, reload),
+    "Replay group…": (cause) => treat(vhost, queue, "replay", { filter: cause, limit: 1_000_000, rate: 100 }, reload),
   });
   tools.append(h("label", { class: "inline" }, all, "Select all shown"), target, h("div", { class: "buttons" }, Object.entries(DEEDS).map(([name, deed]) =>
     h("button", { type: "button", class: `small ${deed.kind ?? ""}`, onclick: () => treat(vhost, queue, name, { picked: picked(), selection, filter }, reload) }, `${deed.title}…`))));
@@ -212,7 +212,7 @@ function browser(ctx, vhost, queue, stream) {
     out.firstChild.append(...b.messages.map((m, index) => {
       const checkbox = m.state === "ready" && h("input", { type: "checkbox", value: m.sequence, "aria-label": `Select message ${m.sequence}`, onchange: count });
       if (checkbox) boxes.push(checkbox);
-      return messageRow(vhost, m, { index, checkbox, open: shown === 1, fetchFull: () => fetchFull(where, { ...query, cursor }, index, m) });
+      return messageRow(vhost, m, { index, checkbox, open: shown === 1, source: { queue, selection }, fetchFull: () => fetchFull(where, { ...query, cursor }, index, m) });
     }));
     fill(said, shown === 0 && !b.more ? "No matching messages." : `${num(shown)} shown, ${num(looked)} scanned${b.more ? "; more available" : ""}.`);
     fill(more, b.more && button("More", () => page(query, b.cursor).catch((e) => fill(said, e.message))));

@@ -1,5 +1,6 @@
 // Messages as a table with one expandable row each.
 import { anchor, badge, bytes, date, download, duration, fill, h, objectFacts, plural, show, table, toast } from "./dom.js";
+import { EDITABLE, editCopy } from "./editor.js";
 import { indent } from "./json.js";
 
 /** @typedef {Record<string, any>} Message A message from the browse or get endpoint. */
@@ -50,8 +51,8 @@ function recordKey(m) {
   return [badge("hex", "The key is not text"), " ", h("code", {}, hex(decode({ payload: start, payload_encoding: "base64" })), rest)];
 }
 
-/** @param {Message} m @param {() => Promise<Message>} [fetchFull] */
-function payload(m, fetchFull) {
+/** @param {Message} m @param {() => Promise<Message>} [fetchFull] @param {(m: Message) => void} [edit] */
+function payload(m, fetchFull, edit) {
   const truncated = m.payload_bytes > SHOWN;
   const raw = truncated ? m.payload.slice(0, SHOWN) : m.payload;
   const pretty = indent(raw);
@@ -66,13 +67,14 @@ function payload(m, fetchFull) {
       else fill(text, view.Raw ? raw : pretty);
     },
   }), name);
-  const action = (label, run) => h("button", {
+  const action = (label, run, whole = true) => h("button", {
     type: "button", class: "small",
-    onclick: () => Promise.resolve(truncated && fetchFull ? fetchFull() : m).then(run).catch((e) => toast(e.message)),
+    onclick: () => Promise.resolve(whole && truncated && fetchFull ? fetchFull() : m).then(run).catch((e) => toast(e.message)),
   }, label);
   return [text, h("div", { class: "buttons" },
     action("Copy payload", (full) => copy(full.payload).then(() => toast("Copied."))),
     action("Download", (full) => download(`message-${m.sequence ?? "taken"}.bin`, decode(full))),
+    edit && action("Edit a copy…", edit, m.payload_bytes <= EDITABLE),
     pretty !== raw && option("Raw"),
     raw !== "" && option("Hex"),
     truncated && h("small", {}, "Truncated. Copy and Download use the whole payload."))];
@@ -115,16 +117,17 @@ export const messageTable = (stream) => h("table", { class: `message-table ${str
 
 /**
  * @param {string} vhost @param {Message} m
- * @param {{ index: number, open: boolean, checkbox?: Node, partition?: string, fetchFull?: () => Promise<Message> }} o
+ * @param {{ index: number, open: boolean, checkbox?: Node, partition?: string, fetchFull?: () => Promise<Message>, source?: import("./editor.js").Source }} o
  */
-export function messageRow(vhost, m, { index, open, checkbox, partition, fetchFull }) {
+export function messageRow(vhost, m, { index, open, checkbox, partition, fetchFull, source }) {
   const [death] = deaths(m);
+  const edit = source && ((full) => editCopy(vhost, source, full, decode(full), death?.queue));
   const toggle = () => {
     const details = body.rows[1];
     button.setAttribute("aria-expanded", !details);
     if (details) return details.remove();
     body.append(h("tr", {}, h("td", { colspan: COLUMNS.length, class: "expanded" }, metadata(m),
-      m.tombstone ? h("p", {}, "The value is null. In a compacted stream, this deletes the key.") : !m.unreadable && payload(m, fetchFull))));
+      m.tombstone ? h("p", {}, "The value is null. In a compacted stream, this deletes the key.") : !m.unreadable && payload(m, fetchFull, edit))));
   };
   const button = h("button", { type: "button", class: "small plain", "aria-expanded": "false", onclick: toggle }, `#${m.sequence ?? index + 1}`);
   const cells = [

@@ -28,7 +28,7 @@ export function topicSearch(vhost, streams) {
     search.scanned += page.scanned;
     search.shown += page.messages.length;
     out.firstChild.append(...page.messages.map((m, index) =>
-      messageRow(vhost, m, { index, partition: stream, fetchFull: () => fetchFull(where, search.query, index, m) })));
+      messageRow(vhost, m, { index, partition: stream, source: { queue: stream }, fetchFull: () => fetchFull(where, search.query, index, m) })));
   }
 
   /** @param {Search} search */

@@ -46,6 +46,9 @@ type Selection struct {
 	requeues uint64
 }
 
+// SameRun reports whether a sequence number names the same message in both selections.
+func (s Selection) SameRun(other Selection) bool { return s.run == other.run }
+
 // covers reports whether a ready message belongs to the selection. A message that has become due since
 // has a later rank. So has one that a quorum queue has requeued, which only a copy could handle twice.
 func (s Selection) covers(m *Browsed, action Action) bool {
