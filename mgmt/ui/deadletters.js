@@ -37,11 +37,11 @@ const age = (at) => (at ? duration(Date.now() - at) : "–");
  */
 export function deadLetters(vhost, queue, actions) {
   const status = h("p", { class: "quiet", "aria-live": "polite" });
-  const out = h("div", {});
+  const out = h("div", { class: "messages" });
   const columns = [
-    { title: "Source queue", class: "source", cell: (g) => (g.source_missing ? [g.source_queue, " ", badge("missing", "Declare the queue before a replay", "warn")] : anchor(g.source_queue, "queues", vhost, g.source_queue)) },
+    { title: "Source", class: "source", cell: (g) => (g.source_missing ? [g.source_queue, " ", badge("missing", "Declare the queue before a replay", "warn")] : anchor(g.source_queue, "queues", vhost, g.source_queue)) },
     { title: "Reason", cell: (g) => g.reason },
-    { title: "Messages", num: true, cell: (g) => num(g.messages) },
+    { title: "Count", num: true, cell: (g) => num(g.messages) },
     { title: "Oldest", num: true, class: "optional", cell: (g) => age(g.oldest_at) },
     { title: "Newest", num: true, class: "optional", cell: (g) => age(g.newest_at) },
     {
