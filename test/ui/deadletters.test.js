@@ -28,7 +28,7 @@ test("one group is replayed at a rate, and Stop reports the count", async (t) =>
   await page.getByText("104 ready messages scanned. Not listed: 1 without a readable x-death header. Not counted: 1 delayed.").waitFor();
   await button(page.getByRole("row", { name: /^full .*missing maxlen 3 / }), "Show").click();
   await page.getByText("3 shown, 104 scanned.").waitFor();
-  await checkPage(page, "dead-letters");
+  await checkPage(page, "dead-letters-groups");
 
   const dialog = page.getByRole("dialog");
   const replayAt = async (rate) => {
