@@ -37,7 +37,7 @@ func (ch *Channel) RetryAt(tag uint64, failed bool, at int64) *Error {
 
 // requeue puts an unacked entry back. While the queue is at its bound it goes without its body.
 // q.mu must be held.
-func (q *Queue) requeue(t *turn, c *Consumer, e *queue.Entry, verb Verb) {
+func (q *Queue) requeue(t *turn, c *Consumer, e *queue.Entry, verb Verb) (delayed bool) {
 	bounds := &q.b.opt.tuning
 	if e.Journaled && e.Msg != nil && (q.sm.Resident() > bounds.queueResident || q.b.pager.resident.Load() > bounds.brokerResident) {
 		dropCommitted(e, q.b.store.Committed())
@@ -51,6 +51,7 @@ func (q *Queue) requeue(t *turn, c *Consumer, e *queue.Entry, verb Verb) {
 	if cause.RetryAt != 0 && !e.Journaled {
 		q.b.pager.grew(int64(e.Size) + messageCost)
 	}
+	return cause.RetryAt > t.now
 }
 
 // retryTime returns queue.Cause.RetryAt for an entry that is about to be requeued.

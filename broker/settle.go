@@ -273,6 +273,9 @@ func (ch *Channel) applySettlements(t *turn, all *settlements, now int) {
 func (ch *Channel) conclude(t *turn, s *slot, verb Verb, requeue bool) {
 	q := s.Queue
 	ch.unreserve(s.Consumer)
+	if s.Consumer != nil {
+		s.Consumer.settledAt = t.mono
+	}
 	if t.b.spans.Unsettled.Load() > 0 {
 		ch.observeSettlement(t, s, verb, requeue)
 	}
@@ -298,7 +301,10 @@ func (ch *Channel) conclude(t *turn, s *slot, verb Verb, requeue bool) {
 		if verb == verbClose {
 			suspectOversized(t, q, ch.conn, &s.Entry)
 		}
-		q.requeue(t, s.Consumer, &s.Entry, verb)
+		delayed := q.requeue(t, s.Consumer, &s.Entry, verb)
+		if !delayed && !ch.conn.info.Internal { // the management API requeues the messages that it shows
+			q.faults.CountRequeue(s.Entry.Seq, s.Entry.Requeues()+1, t.mono)
+		}
 	default:
 		q.sm.Ack(s.Consumer.state(), &s.Entry)
 		q.die(t, queue.Dead{Entry: s.Entry, Reason: queue.Rejected})

@@ -20,7 +20,7 @@ import (
 // maxLosses bounds losses.json. The log has every report.
 const maxLosses = 1000
 
-// Loss is damage that a start found. It stays in losses.json until an operator acknowledges it or
+// Loss is damage that a start or a read found. It stays in losses.json until an operator acknowledges it or
 // deletes that file, so a restart does not hide it.
 type Loss struct {
 	Time   time.Time `json:"time"`
@@ -93,6 +93,14 @@ func (d *Dir) recordLosses(damage []journal.Damage, identity func(*journal.Damag
 		if err := vfs.WriteFile(d.FS, d.path(seenFile), []byte(p)); err != nil {
 			log.Warn("cannot mark journal damage as reported", "file", d.path(seenFile), "error", err)
 		}
+	}
+}
+
+// RecordCorrupt adds to Losses that the running broker has met a damaged record. The next start may
+// not read that record again. One unacknowledged loss is enough to keep the health finding.
+func (d *Dir) RecordCorrupt(log *slog.Logger) {
+	if len(d.Losses()) == 0 {
+		d.recordLosses([]journal.Damage{{Reason: "messages failed their checksums when they were read; the log names them"}}, identity, log)
 	}
 }
 

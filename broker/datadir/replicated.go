@@ -41,3 +41,9 @@ func (d *Dir) RecordAmended(f replica.File, log *slog.Logger) {
 	damage := journal.Damage{File: f.Name, Reason: fmt.Sprintf("up to %d bytes were damaged on every node", f.Lost)}
 	d.recordLosses([]journal.Damage{damage}, func(*journal.Damage) string { return key }, log)
 }
+
+// HasLosses reports whether a cluster has unacknowledged Losses. It works on a follower.
+func HasLosses(store *replica.Store) bool {
+	_, exists := store.Lookup(lossFile)
+	return exists
+}

@@ -22,7 +22,7 @@ const dropLogMillis = 60_000
 
 // FaultTracker records a queue's faults. The zero value has none.
 type FaultTracker struct {
-	state *faultState // nil before the first fault
+	state *faultState // nil before the first fault or requeue
 }
 
 type faultState struct {
@@ -31,6 +31,7 @@ type faultState struct {
 	noSpace      bool  // DeadLetterError is a full disk
 	retryBlocked bool  // a dead letter of the current retry did not fit on the disk
 	dropLoggedAt int64 // monotonic ms
+	requeued     Requeued
 }
 
 func (t *FaultTracker) ensure() *faultState {
@@ -106,6 +107,13 @@ func (t *FaultTracker) MustWait(e *queue.Entry, retained int) bool {
 
 // CountCorrupt counts a message that is lost to a damaged record.
 func (t *FaultTracker) CountCorrupt() { t.ensure().Corrupt++ }
+
+// ForgetCorrupt resets that count.
+func (t *FaultTracker) ForgetCorrupt() {
+	if t.state != nil {
+		t.state.Corrupt = 0
+	}
+}
 
 // CountDrop counts a drop at the delivery limit. It returns the total, and whether to log it.
 func (t *FaultTracker) CountDrop(now, mono int64) (total int, log bool) {
