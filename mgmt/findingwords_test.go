@@ -99,8 +99,8 @@ var findings = map[string]words{
 	"definitions-restored": {api.Warning, "node", `The broker corrected its definitions at startup\.`, `At startup: a; b\.`,
 		`Check users, queues and bindings. To load a backup, use "firemq ctl import". This finding clears at the next restart.`},
 	"journal-damaged": {api.Critical, "node", `Part of the journal or of a stream was missing or damaged, so messages may be lost\.`,
-		`Recovery reported 2 problems, most recently at 2030-01-02T03:04:05Z\. 0000000001\.seg: checksum mismatch\.`,
-		`The log of that start lists each loss, as does losses.json on a standalone broker. Restore a backup ` +
+		`The broker found 2 problems, most recently at 2030-01-02T03:04:05Z\. 0000000001\.seg: checksum mismatch\.`,
+		`The log lists each loss, as does losses.json on a standalone broker. Restore a backup ` +
 			`or republish the messages, then run "firemq ctl acknowledge-losses" to clear this finding.`},
 	"journal-stalled": {api.Critical, "node", `The journal is out of disk space, so publishers are blocked\.`,
 		`The disk is full, except for the space reserved for consumers\.`, makeRoom},
@@ -151,8 +151,13 @@ var findings = map[string]words{
 	"unacked-for-long": {api.Note, "queue", `A message has been unacknowledged for 31 minutes\.`,
 		`A basic\.get client, user guest, channel 1 of connection test, has 1 message unacknowledged; the oldest was delivered 31 minutes ago \(delivery tag 1\)\.`, holder},
 	"redelivered-without-end": {api.Warning, "queue", `Messages are redelivered repeatedly, and none leaves the queue\.`,
-		`In 61 seconds, 25 redeliveries occurred and no message was settled\. Consumers requeue the messages or disconnect before acknowledging\.`,
-		"Check the consumers for errors. Set x-delivery-limit and a dead-letter exchange to remove poison messages."},
+		`The message with sequence number 1 has been requeued 26 times\. Consumers return it, or disconnect before acknowledging\.`,
+		`Check the consumers for errors. Set delivery-limit and a dead-letter exchange in a policy. ` +
+			`To discard the message instead, pause the queue, run "firemq ctl delete-messages --sequence 1 q", and resume it.`},
+	"kafka-group-lagging": {api.Warning, "group", `A Kafka consumer group is 15006 records behind\.`,
+		`The largest lag is 15003, in partition 1 of topic 'orders', which has the consumer 'worker' on 127\.0\.0\.1\.`,
+		"If the lag does not shrink, check whether that consumer is hung or fails to commit, or add consumers."},
+	"kafka-group-lagging 2": {api.Warning, "group", `.+`, `.+, which has no consumer\.`, "Start the group's consumers, or delete the group if it is unused."},
 	"alternate-exchange-missing": {api.Warning, "exchange", `Unroutable messages published to this exchange are lost\.`,
 		`Its alternate exchange 'other' does not exist\.`, "Declare that exchange and bind a queue to it, or correct the exchange's argument or policy."},
 	"nothing-routed": {api.Note, "exchange", `No message published to this exchange reaches a queue\.`,

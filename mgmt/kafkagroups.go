@@ -4,7 +4,6 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/internal/acl"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 	"github.com/firemq/firemq/mgmt/internal/stats"
@@ -34,10 +33,10 @@ func (r *request) withKafkaGroups(respond func([]stats.KafkaGroup) error) error 
 			continue
 		}
 		defer v.close()
-		wantGroup := func(id string) bool { return (name == "" || id == name) && v.sees(acl.Group, id) }
+		wantGroup := func(id string) bool { return (name == "" || id == name) && v.seesGroup(id) }
 		wantPartition := func(topic, queue string, foreign bool) bool {
 			selected := (stream == "" || queue == stream) && (onlyTopic == "" || topic == onlyTopic)
-			return selected && v.sees(acl.Topic, topic) && (!foreign || v.sees(acl.Topic, queue))
+			return selected && v.seesPartition(topic, queue, foreign)
 		}
 		for _, g := range stats.KafkaGroups(r.s.opt.Broker, hub, vhost, wantGroup, wantPartition) {
 			if g.PartitionCount > 0 || stream == "" && onlyTopic == "" {

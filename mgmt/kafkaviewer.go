@@ -39,6 +39,13 @@ func (v *kafkaViewer) sees(resource acl.Resource, name string) bool {
 	return broker.RightsOf(v.conn).Admits(v.s.kafkaRequest(acl.Describe, resource, name))
 }
 
+func (v *kafkaViewer) seesGroup(id string) bool { return v.sees(acl.Group, id) }
+
+// seesPartition is a stats.PartitionFilter.
+func (v *kafkaViewer) seesPartition(topic, stream string, foreign bool) bool {
+	return v.sees(acl.Topic, topic) && (!foreign || v.sees(acl.Topic, stream))
+}
+
 func (s *Server) kafkaRequest(op acl.Operation, resource acl.Resource, name string) broker.KafkaRequest {
 	q := broker.KafkaRequest{Resource: resource, Operation: op, Name: name}
 	switch {

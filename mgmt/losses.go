@@ -1,6 +1,9 @@
 package mgmt
 
-// deleteLosses acknowledges the losses behind the findings journal-damaged and offload-objects-lost.
+import "github.com/firemq/firemq/broker"
+
+// deleteLosses acknowledges the losses behind the findings journal-damaged, messages-corrupt and
+// offload-objects-lost.
 func deleteLosses(r *request) error {
 	n := 0
 	if r.s.opt.Storage != nil {
@@ -10,6 +13,7 @@ func deleteLosses(r *request) error {
 			return r.unavailable("cannot acknowledge the losses: " + err.Error())
 		}
 	}
+	broker.AcknowledgeCorrupt(r.s.opt.Broker)
 	return r.ok(map[string]int{"acknowledged": n})
 }
 

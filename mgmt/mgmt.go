@@ -178,8 +178,9 @@ type Server struct {
 	current   atomic.Pointer[Server]
 
 	// Set in the Server of a tenure.
-	tenure  *tenure
-	sampler *stats.Sampler
+	tenure   *tenure
+	sampler  *stats.Sampler
+	findings *findingCounter
 
 	grantFindings  grantFindings
 	groupPositions stats.PositionCache

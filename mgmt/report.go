@@ -24,9 +24,9 @@ const (
 	// unackedLong is from when a delivery is reported that waits for its acknowledgement: a longer timeout, or none,
 	// lets it wait.
 	unackedLong = 30 * time.Minute
-	// againAndAgain is how many redeliveries, in the time of the samples, are reported if no message left the queue; beside
-	// two for each message that is there: who takes over what another left has one for each.
-	againAndAgain = 20
+	// stalledLong is from when a consumer is reported that has room for more messages, but settles none.
+	// FireMQQueueStalled in alerts.yml waits as long.
+	stalledLong = 3 * time.Minute
 	// maxFindings bounds a report; the rest is counted.
 	maxFindings = 500
 )
@@ -46,6 +46,7 @@ func healthReport(r *request) error {
 		d.federation(r.vhosts())
 	}
 	d.kafkaTransactions(r)
+	d.kafkaLag(r)
 	return r.ok(d.report(r.vhosts()))
 }
 
@@ -71,7 +72,9 @@ type doctor struct {
 // sees applies the visibility rule of /api/connections and /api/consumers.
 func (d *doctor) sees(user string) bool { return d.onlyUser == "" || d.onlyUser == user }
 
-func (d *doctor) report(vhosts []string) api.Report {
+// examine runs the checks that need no request. Every critical finding must come from here, because
+// only these become metrics and alerts.
+func (d *doctor) examine(vhosts []string) {
 	d.resources(d.s.machine())
 	d.cluster()
 	d.sockets()
@@ -94,7 +97,10 @@ func (d *doctor) report(vhosts []string) api.Report {
 	d.policies(vhosts, applied)
 	d.consumers(vhosts)
 	d.connections(vhosts)
+}
 
+func (d *doctor) report(vhosts []string) api.Report {
+	d.examine(vhosts)
 	rank := map[string]int{api.Critical: 0, api.Warning: 1, api.Note: 2}
 	slices.SortStableFunc(d.list, func(a, b api.Finding) int { return cmp.Compare(rank[a.Severity], rank[b.Severity]) })
 	r := api.Report{Status: "ok", Findings: []api.Finding{}}
@@ -283,12 +289,8 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 		return
 	}
 	by, window := d.s.sampler.Change(q, v, monotonic.MillisAt(d.now))
-	if left := by.Published - by.Grown; left <= 0 && by.Redelivered >= int64(againAndAgain+2*(v.Ready+v.Unacked)) && window >= d.patience/2 {
-		found(api.Warning, "redelivered-without-end", "Messages are redelivered repeatedly, and none leaves the queue.",
-			fmt.Sprintf("In %s, %d redeliveries occurred and no message was settled. Consumers requeue the messages or disconnect before acknowledging.", lasted(window), by.Redelivered),
-			"Check the consumers for errors. Set x-delivery-limit and a dead-letter exchange to remove poison messages.")
-	}
-	if v.Ready == 0 {
+	progress := broker.ProgressOf(q)
+	if d.requeues(v, progress, by) || v.Ready == 0 {
 		return
 	}
 	if session, offline := d.offlineSession(v); offline {
@@ -317,7 +319,7 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 	case v.QueueCounts.Consumers == 0:
 		found(api.Note, "messages-without-consumer", "The queue has messages and no consumer.", waits,
 			"Start a consumer, or inspect the messages with \"firemq ctl browse\" and purge the queue if they are not needed.")
-	case by.Delivered > 0 && growing:
+	case by.Delivered > 0 && growing && progress.Idle <= window:
 		found(api.Warning, "consumers-too-slow", "The queue is growing because its consumers are slower than its publishers.",
 			fmt.Sprintf("%s In %s, %d messages were published and %d delivered.", waits, lasted(window), by.Published, by.Delivered),
 			"Add consumers or speed up processing. Raise the prefetch count if network latency limits the consumers.")
@@ -372,7 +374,7 @@ func (d *doctor) consumers(vhosts []string) {
 		if !ok {
 			continue
 		}
-		ready, held := q.Counts().Ready, d.since(h.At)
+		ready, held, silent := q.Counts().Ready, d.since(h.At), d.since(h.SettledAt)
 		who := fmt.Sprintf("consumer '%s'", h.Consumer)
 		if h.Consumer == "" {
 			who = "a basic.get client"
@@ -389,7 +391,7 @@ func (d *doctor) consumers(vhosts []string) {
 			f.Action = "Ask a user with the monitoring or administrator tag to identify the client."
 		}
 		switch {
-		case h.Full && ready > 0 && !q.IsStream(): // streamConsumers judges those by their lag
+		case h.Full && ready > 0 && silent >= d.patience && !q.IsStream(): // streamConsumers judges those by their lag
 			f.Severity, f.Code = api.Warning, "consumer-stuck"
 			v := q.View()
 			switch others := count(v.QueueCounts.Consumers-1, "other consumer waits", "other consumers wait"); {
@@ -398,12 +400,15 @@ func (d *doctor) consumers(vhosts []string) {
 			case h.Consumer != "" && h.Consumer == v.ActiveTag:
 				f.Cause += fmt.Sprintf(" It is the single active consumer; %s to take over.", others)
 			}
-			f.Summary = fmt.Sprintf("A consumer at its prefetch limit has not acknowledged for %s, and %s.", lasted(held), count(ready, "message is waiting", "messages are waiting"))
+			f.Summary = fmt.Sprintf("A consumer at its prefetch limit has not acknowledged for %s, and %s.", lasted(silent), count(ready, "message is waiting", "messages are waiting"))
 		case h.Unlimited:
 			// It never becomes full, so its backlog is unacknowledged instead of ready.
 			f.Severity, f.Code = api.Warning, "consumer-without-prefetch"
 			f.Summary = fmt.Sprintf("A consumer without a prefetch limit has left a message unacknowledged for %s.", lasted(held))
 			f.Action = "Make the consumer acknowledge every message and set a prefetch count. " + f.Action
+		case h.Consumer != "" && silent >= max(d.patience, stalledLong) && !q.IsStream():
+			f.Severity, f.Code = api.Warning, "consumer-stuck"
+			f.Summary = fmt.Sprintf("A consumer has not acknowledged for %s.", lasted(silent))
 		case held >= unackedLong:
 			f.Severity, f.Code = api.Note, "unacked-for-long"
 			f.Summary = fmt.Sprintf("A message has been unacknowledged for %s.", lasted(held))

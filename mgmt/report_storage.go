@@ -22,7 +22,7 @@ type Storage struct {
 	NotPersistent string
 }
 
-// Loss is damage to the journal or a stream that a start found.
+// Loss is damage to the journal or a stream that a start or a read found.
 type Loss struct {
 	Time   time.Time
 	File   string // empty if Reason names a queue, which not every user may see
@@ -47,7 +47,7 @@ func (d *doctor) dataDirectory() {
 			"Check the free space and permissions of the data directory. The broker retries automatically.")
 	}
 	if n := len(s.Losses); n > 0 {
-		cause := fmt.Sprintf("Recovery reported %s, most recently at %s.",
+		cause := fmt.Sprintf("The broker found %s, most recently at %s.",
 			count(n, "problem", "problems"), s.Losses[n-1].Time.Format(time.RFC3339))
 		for _, l := range slices.Backward(s.Losses) {
 			if l.File != "" {
@@ -56,7 +56,7 @@ func (d *doctor) dataDirectory() {
 			}
 		}
 		d.node(api.Critical, "journal-damaged", "Part of the journal or of a stream was missing or damaged, so messages may be lost.",
-			cause, "The log of that start lists each loss, as does losses.json on a standalone broker. Restore a backup "+
+			cause, "The log lists each loss, as does losses.json on a standalone broker. Restore a backup "+
 				"or republish the messages, then run \"firemq ctl acknowledge-losses\" to clear this finding.")
 	}
 	if len(s.Notices) > 0 {

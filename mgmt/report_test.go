@@ -75,7 +75,7 @@ func TestReport(t *testing.T) {
 	for _, w := range [][2]string{
 		{"messages-without-consumer", "lonely"}, {"queue-full", "full"}, {"queue-at-limit", "dropping"},
 		{"dead-letter-exchange-missing", "dlx-missing"}, {"dead-letters-unroutable", "dlx-unbound"}, {"dead-letters-unroutable", "dlx-queue-missing"},
-		{"policy-without-effect", "useless"}, {"consumer-stuck", "stuck"},
+		{"policy-without-effect", "useless"}, {"consumer-stuck", "stuck"}, {"consumer-stuck", "single"},
 	} {
 		mgmt.CheckFinding(t, r, w[0], w[1])
 	}

@@ -310,13 +310,16 @@ func TestFindingOfRedeliveries(t *testing.T) {
 		}
 	}
 	s.sampler.Sample(now.UnixMilli())
-	now = now.Add(61 * time.Second)
 	for range 26 {
+		now = now.Add(2 * time.Second)
 		get()
 		if e := p.ch.Nack(0, true, true); e != nil {
 			t.Fatal(e)
 		}
 		if e := p.ch.Settle(); e != nil {
+			t.Fatal(e)
+		}
+		if _, e := p.c.EndTurn(); e != nil {
 			t.Fatal(e)
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"regexp"
+	"time"
 
 	"github.com/valyala/fasthttp"
 
@@ -130,7 +131,10 @@ func (a *scrape) WriteTo(w io.Writer) (int64, error) {
 		ClusterName: s.clusterName(), ClusterID: s.clusterID(), Machine: s.machine(), Spans: o.Spans, Network: o.Network,
 		Gates:   s.gates,
 		Cluster: s.cluster(), Shovels: o.Shovels.Status(), FederationLinks: o.Shovels.FederationLinks(), MQTT: o.MQTT, Monitoring: o.Monitoring,
-		KafkaHub: s.kafkaHub(), GroupPositions: &s.groupPositions, Bucket: s.bucketStatus(),
+		KafkaHub: s.kafkaHub(), GroupPositions: &s.groupPositions, Bucket: s.bucketStatus(), Findings: s.findings.counts,
+	}
+	if s.tenure.leading {
+		source.Serving = time.Since(s.tenure.began)
 	}
 	return source.Write(w, a.g, a.packed)
 }

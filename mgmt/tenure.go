@@ -19,8 +19,9 @@ const responseGrace = 100 * time.Millisecond
 // whose broker and sampler never change. The Server that Listen returns only dispatches to it.
 type tenure struct {
 	leading bool
+	began   time.Time
 	handle  fasthttp.RequestHandler
-	users   sync.WaitGroup  // requests and the sampler
+	users   sync.WaitGroup  // requests, the sampler and the finding counter
 	server  context.Context // outlives the tenure, and ends at Close
 
 	cancel     context.CancelFunc // ends the handlers' Server.ctx
@@ -32,10 +33,10 @@ type tenure struct {
 // Requests that wait for a commit fail. Unless leading is set, b only authenticates users, and
 // requests that need the leader are forwarded.
 func (s *Server) SetBroker(b *broker.Broker, leading bool) {
-	t := &tenure{leading: leading, server: s.ctx}
+	t := &tenure{leading: leading, began: time.Now(), server: s.ctx}
 	next := &Server{
 		opt: s.opt, started: s.started, addr: s.addr, http: s.http, router: s.router,
-		sampler: stats.NewSampler(b), tenure: t,
+		sampler: stats.NewSampler(b), findings: newFindingCounter(), tenure: t,
 	}
 	next.opt.Broker, t.handle = b, next.handler()
 	next.ctx, t.cancel = context.WithCancel(s.ctx)
@@ -44,6 +45,7 @@ func (s *Server) SetBroker(b *broker.Broker, leading bool) {
 		next.ensureClusterID()
 	}
 	t.users.Go(func() { next.sampler.Run(next.ctx.Done()) })
+	t.users.Go(func() { next.findings.run(next.ctx.Done(), next.countFindings) })
 
 	s.switching.Lock()
 	old := s.current.Swap(next)

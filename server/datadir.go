@@ -90,6 +90,9 @@ func (s *Server) storage() (st mgmt.Storage) {
 	in := s.current.Load()
 	dir := in.dir
 	if dir == nil {
+		if m := s.member; m != nil && m.Store() != nil && datadir.HasLosses(m.Store()) {
+			st.Losses = []mgmt.Loss{{}} // for a follower's metrics; the leader reports the details
+		}
 		return st
 	}
 	if err := in.saver.failure.Load(); err != nil {

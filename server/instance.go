@@ -60,6 +60,7 @@ func (s *Server) openInstance(dir *datadir.Dir, o broker.Options) (*instance, er
 		open = broker.Open
 	} else {
 		dir.Bucket = s.bucket.coldReads(s.part("bucket"))
+		o.OnCorrupt = in.saver.foundCorrupt
 	}
 	b, rec, err := open(o)
 	if err != nil {

@@ -30,6 +30,7 @@ type saver struct {
 	log     *slog.Logger
 	b       *broker.Broker     // set by start
 	wake    chan struct{}      // holds one token: something changed
+	corrupt chan struct{}      // holds one token: a read has lost messages
 	flushes chan chan struct{} // each is closed after its save
 	quit    func()             // set by start
 	over    chan struct{}
@@ -42,7 +43,10 @@ type saver struct {
 }
 
 func newSaver(dir *datadir.Dir, log *slog.Logger) *saver {
-	return &saver{dir: dir, log: log, wake: make(chan struct{}, 1), flushes: make(chan chan struct{}), over: make(chan struct{})}
+	return &saver{
+		dir: dir, log: log, wake: make(chan struct{}, 1), corrupt: make(chan struct{}, 1),
+		flushes: make(chan chan struct{}), over: make(chan struct{}),
+	}
 }
 
 // changed asks for a rewrite. Any goroutine; never blocks.
@@ -50,6 +54,14 @@ func (s *saver) changed() {
 	s.pending.Store(true)
 	select {
 	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// foundCorrupt asks for a record of a loss. Any goroutine; never blocks.
+func (s *saver) foundCorrupt() {
+	select {
+	case s.corrupt <- struct{}{}:
 	default:
 	}
 }
@@ -78,6 +90,8 @@ func (s *saver) run(ctx context.Context) {
 				s.saveOrRetry(ctx)
 				took = time.Since(began)
 			}
+		case <-s.corrupt:
+			s.dir.RecordCorrupt(s.log)
 		case done := <-s.flushes:
 			s.saveOrRetry(context.Background()) // stop would have to begin again
 			close(done)
@@ -149,6 +163,9 @@ func (s *saver) stop() error {
 	}
 	s.quit()
 	<-s.over
+	if len(s.corrupt) > 0 {
+		s.dir.RecordCorrupt(s.log)
+	}
 	return s.saveIf(context.Background(), s.outdated)
 }
 

@@ -210,3 +210,27 @@ func (s *session) verifyStreams() {
 		}
 	}
 }
+
+func TestLossFoundByAReadOutlastsARestart(t *testing.T) {
+	t.Parallel()
+	s := newSession(t)
+	s.fillStream()
+	segment := streamSegments(s.data)[0]
+	content := must.Get(os.ReadFile(segment))(t)
+	content[len(content)/2] ^= 1
+	write(t, segment, string(content))
+	s.replay("events")
+	mentions(t, s.health(), "messages-corrupt")
+	s.Stop(t)
+
+	s = openSession(t, s.data)
+	must.Eventually(t, "a metric shows the loss", func() bool {
+		metrics := brokertest.API{URL: s.HTTPURL}.Call(t, "GET", "/metrics", nil)
+		return strings.Contains(metrics, `firemq_health_findings{code="journal-damaged",severity="critical"} 1`)
+	})
+	s.replay("events")
+	s.acknowledgeLosses()
+	if h := s.health(); strings.Contains(h, "messages-corrupt") {
+		t.Errorf("after the acknowledgement: %s", h)
+	}
+}

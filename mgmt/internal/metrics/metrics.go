@@ -41,6 +41,7 @@ func (s *Source) writeMetrics(e *exposition, g *Registry) {
 		s.writeTotals(e)
 		s.writeGlobal(e)
 		s.writeOwn(e)
+		s.writeHealth(e)
 		s.writeReplication(e)
 		s.writeBucket(e)
 		writeOffload(e, s.Bucket.Offload)

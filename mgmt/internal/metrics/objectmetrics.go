@@ -18,6 +18,7 @@ type queueRow struct {
 	pagedOut, pagedOutBytes                             int64
 	publish, duplicate, get, getNoAck, getEmpty         uint64
 	deliver, deliverNoAck, redeliver, ack               uint64
+	advancing, stalled, poisoned                        bool
 	age                                                 time.Duration // since when the oldest ready message waits
 	head                                                float64       // property timestamp of the first ready message, NaN without one
 	stream                                              *broker.StreamCounts
@@ -35,8 +36,9 @@ func rowOf(q *broker.Queue, now int64) (queueRow, broker.QueueMemory) {
 		pagedOut: int64(c.PagedOut), pagedOutBytes: c.PagedOutBytes, journalBytes: c.JournalBytes(), dropped: int64(c.Dropped), retries: int64(c.Retries),
 	}
 	r.head, r.stream, r.queue = math.NaN(), c.Stream, q
+	var h broker.Head
 	if c.Ready > 0 {
-		h := q.Head()
+		h = q.Head()
 		if h.Oldest != 0 {
 			r.age = time.Duration(max(now-h.Oldest, 0)) * time.Millisecond
 		}
@@ -44,6 +46,10 @@ func rowOf(q *broker.Queue, now int64) (queueRow, broker.QueueMemory) {
 			r.head = float64(h.Timestamp)
 		}
 	}
+	progress, awaits := broker.ProgressOf(q), stats.AwaitsConsumers(&c, h)
+	r.advancing = progress.Idle < stallPatience
+	r.stalled = awaits && !r.advancing
+	r.poisoned = awaits && stats.HasPoison(progress, stallPatience)
 	return r, c.Memory
 }
 
@@ -104,6 +110,7 @@ var ownQueueFamilies = []queueFamily{
 	{"", "firemq_queue_consumers", "gauge", "Consumers on a queue", func(q *queueRow) int64 { return int64(q.consumers) }},
 	{"", "firemq_queue_messages_published_total", "counter", "Messages published to a queue", func(q *queueRow) int64 { return int64(q.publish) }},
 	{"", "firemq_queue_messages_delivered_total", "counter", "Messages delivered to consumers or fetched with basic.get", func(q *queueRow) int64 { return int64(q.get + q.getNoAck + q.deliver + q.deliverNoAck) }},
+	{"", "firemq_queue_messages_redelivered_total", "counter", "Deliveries of requeued messages", func(q *queueRow) int64 { return int64(q.redeliver) }},
 	{"", "firemq_queue_messages_acked_total", "counter", "Messages acknowledged by consumers", func(q *queueRow) int64 { return int64(q.ack) }},
 	{"", "firemq_queue_delivery_limit_drops_total", "counter", "Messages that exceeded the delivery limit and reached no dead-letter queue", func(q *queueRow) int64 { return q.dropped }},
 	{"", "firemq_queue_messages_deduplicated_total", "counter", "Duplicate messages dropped", func(q *queueRow) int64 { return int64(q.duplicate) }},

@@ -6,7 +6,7 @@ import (
 )
 
 // maxQueueSeries is the number of queues that /metrics lists individually. It keeps a scrape below
-// about 7 MB. /metrics/per-object has no limit.
+// about 9 MB. /metrics/per-object has no limit.
 const maxQueueSeries = 10_000
 
 // writeQueueSeries writes the firemq_queue_* families for the queues in e.
@@ -21,13 +21,15 @@ func (s *Source) writeQueueSeries(e *exposition, g *Registry) {
 		}
 	}
 	e.one("firemq_paused_queues", "gauge", "Queues whose deliveries an operator has paused", paused)
+	s.excuseOfflineSessions(rows)
 	if g.NoQueues {
 		shown = nil
 	} else if !g.Objects && len(rows) > maxQueueSeries {
-		// Keep the longest queues, which are the ones that alerts look for. Ties keep their order,
-		// so that the set of series changes little between scrapes.
+		// Keep the stalled and the longest queues, which are the ones that alerts look for. Ties keep
+		// their order, so that the set of series changes little between scrapes.
+		faulty := func(i int) int { return int(bit(rows[i].stalled || rows[i].poisoned)) }
 		depth := func(i int) int { return rows[i].ready + rows[i].unacked + rows[i].delayed }
-		slices.SortFunc(shown, func(a, b int) int { return cmp.Or(depth(b)-depth(a), a-b) })
+		slices.SortFunc(shown, func(a, b int) int { return cmp.Or(faulty(b)-faulty(a), depth(b)-depth(a), a-b) })
 		shown = shown[:maxQueueSeries]
 	}
 	e.one("firemq_metrics_queues_omitted", "gauge",
@@ -49,5 +51,6 @@ func (s *Source) writeQueueSeries(e *exposition, g *Registry) {
 	for _, i := range shown {
 		e.info(info, e.labels.of(i), `type="`, rows[i].queue.Type().String(), `"`)
 	}
+	writeStalls(e, shown)
 	s.writeOfflineQueues(e, shown)
 }

@@ -47,6 +47,8 @@ type Source struct {
 	KafkaHub                     *kafka.Hub           // may be nil
 	GroupPositions               *stats.PositionCache // needed with KafkaHub
 	Started                      time.Time
+	Serving                      time.Duration // 0 on a follower
+	Findings                     func() []FindingCount
 	Machine                      stats.Machine
 	Spans                        func() SpanStats // may be nil, like Network
 	Network                      func() Network
