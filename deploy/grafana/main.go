@@ -104,6 +104,10 @@ var rows = []row{
 		{line, "Published", rate, "", one("{{vhost}} {{queue}}", `topk(10, rate(firemq_queue_messages_published_total{q}[$__rate_interval]))`)},
 		{line, "Delivered", rate, "", one("{{vhost}} {{queue}}", `topk(10, rate(firemq_queue_messages_delivered_total{q}[$__rate_interval]))`)},
 		{line, "Acknowledged", rate, "", one("{{vhost}} {{queue}}", `topk(10, rate(firemq_queue_messages_acked_total{q}[$__rate_interval]))`)},
+		{line, "Oldest message", seconds, "Time that the oldest ready message has waited. Excludes streams.", one("{{vhost}} {{queue}}",
+			`topk(10, firemq_queue_oldest_message_age_seconds{q} {noStreams})`)},
+		{line, "Redelivered", rate, "Redeliveries without acknowledgements indicate a poison message", one("{{vhost}} {{queue}}",
+			`topk(10, rate(firemq_queue_messages_redelivered_total{q}[$__rate_interval]))`)},
 		{line, "Consumers", count, "", one("{{vhost}} {{queue}}", `topk(10, firemq_queue_consumers{q})`)},
 	}},
 	{"Streams", []panel{

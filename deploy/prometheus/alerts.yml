@@ -2,7 +2,70 @@
 groups:
   - name: firemq
     rules:
+      # Only a cluster's leader reports queues, so a failover replaces their series. These rules copy
+      # the signals that alerts need into firemq:cluster, which names the cluster instead of the node.
+      # They depend on their order.
+
+      - record: firemq:identity
+        expr: topk by (job, instance) (1, rabbitmq_identity_info) and on (job, instance) firemq_memory_used_bytes
+
+      - record: firemq:node
+        labels: {signal: critical}
+        # The excluded findings concern one node, and have their own alerts.
+        expr: firemq_health_findings{severity="critical", code!~"memory-alarm|disk-alarm|certificate-expired"}
+      - record: firemq:node
+        labels: {signal: stalled}
+        expr: firemq_queue_stalled
+      - record: firemq:node
+        labels: {signal: poisoned}
+        expr: firemq_queue_poisoned
+      - record: firemq:node
+        labels: {signal: consumers}
+        expr: firemq_queue_consumers and firemq_queue_stalled == 1
+      - record: firemq:node
+        labels: {signal: backlog}
+        expr: >-
+          firemq_queue_messages_ready > 10000
+          unless on (instance, vhost, queue) firemq_queue_info{type="stream"}
+          unless on (instance, vhost, queue) firemq_mqtt_offline_session_messages
+      - record: firemq:node
+        labels: {signal: drops}
+        expr: increase(firemq_queue_delivery_limit_drops_total[5m]) > 0
+      - record: firemq:node
+        labels: {signal: stream_lag}
+        expr: firemq_stream_consumer_lag
+      - record: firemq:node
+        labels: {signal: stream_position}
+        expr: firemq_stream_consumer_position
+      - record: firemq:node
+        labels: {signal: kafka_lag}
+        expr: firemq_kafka_group_lag
+      - record: firemq:node
+        labels: {signal: mqtt_backlog}
+        expr: firemq_mqtt_offline_session_messages >= 10000
+
+      - record: firemq:cluster
+        # A missing signal keeps its last value until a leader has served for two minutes, in which
+        # clients reconnect. Add any other target label that differs between nodes to "without".
+        expr: >-
+          max without (instance, pod, node) (
+            firemq:node * on (job, instance) group_left (rabbitmq_cluster, rabbitmq_cluster_permanent_id) firemq:identity
+          )
+          or (
+            firemq:cluster
+            and on (job, rabbitmq_cluster, rabbitmq_cluster_permanent_id) last_over_time(firemq:identity[15m])
+            unless on (job, rabbitmq_cluster, rabbitmq_cluster_permanent_id)
+              (firemq:identity and on (job, instance) firemq_serving_seconds > 120)
+          )
+
       # Availability and resources
+
+      - alert: FireMQCriticalFinding
+        expr: firemq:cluster{signal="critical"}
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.rabbitmq_cluster }} has the critical finding {{ $labels.code }}; run firemq ctl diagnose"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#critical-findings
 
       - alert: FireMQDown
         # A target is a broker if it served FireMQ's metrics in the last day. The job's name covers
@@ -66,11 +129,25 @@ groups:
 
       # Queues. Streams and offline MQTT sessions keep messages by design and have their own alerts.
 
+      - alert: FireMQQueueStalled
+        # Raise "for" if a consumer can need more than three minutes for one message.
+        expr: firemq:cluster{signal="stalled"} == 1
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "Queue {{ $labels.queue }} in vhost {{ $labels.vhost }} has messages, but none is being acknowledged"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#a-queue-is-stalled
+
+      - alert: FireMQPoisonMessage
+        expr: firemq:cluster{signal="poisoned"}
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Consumers of queue {{ $labels.queue }} in vhost {{ $labels.vhost }} keep requeuing the same message"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#a-queue-is-stalled
+
       - alert: FireMQQueueGrows
-        expr: >-
-          deriv(firemq_queue_messages_ready[15m]) > 1 and firemq_queue_messages_ready > 10000
-          unless on (instance, vhost, queue) firemq_queue_info{type="stream"}
-          unless on (instance, vhost, queue) firemq_mqtt_offline_session_messages
+        expr: deriv(firemq:cluster{signal="backlog"}[15m]) > 1 and firemq:cluster{signal="backlog"}
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -78,10 +155,7 @@ groups:
           runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#a-queue-keeps-growing
 
       - alert: FireMQQueueWithoutConsumers
-        expr: >-
-          firemq_queue_consumers == 0 and firemq_queue_messages_ready > 0
-          unless on (instance, vhost, queue) firemq_queue_info{type="stream"}
-          unless on (instance, vhost, queue) firemq_mqtt_offline_session_messages
+        expr: firemq:cluster{signal="consumers"} == 0
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -89,7 +163,7 @@ groups:
           runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#a-queue-keeps-growing
 
       - alert: FireMQDeliveryLimitDrops
-        expr: increase(firemq_queue_delivery_limit_drops_total[1h]) > 0
+        expr: max_over_time(firemq:cluster{signal="drops"}[55m])
         labels: {severity: warning}
         annotations:
           summary: "Queue {{ $labels.queue }} in vhost {{ $labels.vhost }} drops messages at its delivery limit; set a dead-letter exchange"
@@ -108,9 +182,9 @@ groups:
 
       - alert: FireMQStreamConsumerStalled
         expr: >-
-          firemq_stream_consumer_lag > 0
-          and firemq_stream_consumer_lag offset 5m > 0
-          and firemq_stream_consumer_position == firemq_stream_consumer_position offset 5m
+          firemq:cluster{signal="stream_lag"} > 0
+          and firemq:cluster{signal="stream_lag"} offset 4m > 0
+          and ignoring (signal) firemq:cluster{signal="stream_position"} == firemq:cluster{signal="stream_position"} offset 4m
         labels: {severity: warning}
         annotations:
           summary: "Consumer {{ $labels.consumer }} of stream {{ $labels.queue }} in vhost {{ $labels.vhost }} has stopped, {{ $value }} messages behind"
@@ -118,7 +192,7 @@ groups:
 
       - alert: FireMQStreamConsumerLagging
         # A consumer that replays old messages does not match while its lag shrinks.
-        expr: firemq_stream_consumer_lag > 10000 and deriv(firemq_stream_consumer_lag[15m]) > 1
+        expr: firemq:cluster{signal="stream_lag"} > 10000 and deriv(firemq:cluster{signal="stream_lag"}[15m]) > 1
         for: 15m
         labels: {severity: warning}
         annotations:
@@ -127,8 +201,11 @@ groups:
 
       - alert: FireMQKafkaGroupLagging
         # A group that is catching up does not match. A stopped group does, even on an idle topic.
-        expr: firemq_kafka_group_lag > 10000 and firemq_kafka_group_lag >= firemq_kafka_group_lag offset 15m
-        for: 15m
+        # The longer comparison finds a slow group whose lag dips at each commit.
+        expr: >-
+          firemq:cluster{signal="kafka_lag"} > 10000 >= firemq:cluster{signal="kafka_lag"} offset 1m
+          or firemq:cluster{signal="kafka_lag"} >= (firemq:cluster{signal="kafka_lag"} offset 15m > 10000)
+        for: 3m
         labels: {severity: warning}
         annotations:
           summary: "Kafka group {{ $labels.group }} in vhost {{ $labels.vhost }} is {{ $value }} records behind on topic {{ $labels.topic }}, and is not catching up"
@@ -157,7 +234,7 @@ groups:
 
       - alert: FireMQMQTTOfflineBacklog
         # A shared subscription has no client_id.
-        expr: firemq_mqtt_offline_session_messages >= 10000
+        expr: firemq:cluster{signal="mqtt_backlog"}
         for: 15m
         labels: {severity: warning}
         annotations:

@@ -214,9 +214,10 @@ def test_rules_are_the_sample_rules_for_one_job() -> None:
     job = 'job="shop/mq-firemq"'
     for rule in group["rules"]:
         assert job in rule["expr"]
-        assert "}{" not in rule["expr"]
+        for invalid in ("}{", "rabbitmq_cluster{", "_permanent_id{"):
+            assert invalid not in rule["expr"]
         rule["expr"] = rule["expr"].replace(f"{{{job}}}", "").replace(f"{job}, ", "")
-    assert group["rules"] == [r for r in sample["rules"] if r["alert"] != "FireMQQueueGrows"]
+    assert group["rules"] == [r for r in sample["rules"] if r.get("alert") != "FireMQQueueGrows"]
 
 
 @pytest.mark.parametrize("name", ["firemq", "cluster"])

@@ -27,9 +27,13 @@ func rulesText(t *testing.T) string {
 	return string(text)
 }
 
+// warmUp is the condition that ends a failover in the rules.
+const warmUp = "firemq_serving_seconds > 120"
+
 // shortened replaces every window, offset and "for" of the rules with two seconds. The thresholds
 // stay, and TestAlerts covers the real durations.
 func shortened(rules string) string {
+	rules = strings.Replace(rules, warmUp, "firemq_serving_seconds > 2", 1)
 	return regexp.MustCompile(`(\[|offset |for: )\d+[mh]\b`).ReplaceAllString(rules, "${1}2s")
 }
 

@@ -72,7 +72,7 @@ func TestAlerts(t *testing.T) {
 		{"check", "config", filepath.Join(dir, "prometheus.yml")},
 		{"check", "rules", filepath.Join(dir, "alerts.yml")},
 		{"test", "rules", filepath.Join("testdata", "alerts_test.yml"), filepath.Join("testdata", "cluster_alerts_test.yml")},
-		{"test", "rules", filepath.Join("testdata", "bucket_alerts_test.yml")},
+		{"test", "rules", filepath.Join("testdata", "bucket_alerts_test.yml"), filepath.Join("testdata", "failover_alerts_test.yml")},
 	} {
 		if out, err := promtool(t, nil, args...); err != nil {
 			t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
@@ -91,8 +91,8 @@ func TestAlerts(t *testing.T) {
 		t.Fatalf("found only %q", names)
 	}
 	for _, name := range names {
-		if !regexp.MustCompile(`(?m)^` + name + `(?:\{| )`).MatchString(metrics) {
-			t.Errorf("no metric %s", name)
+		if !strings.Contains(metrics, "# TYPE "+name+" ") && !strings.Contains(metrics, ","+name+"=") {
+			t.Errorf("no metric or label %s", name)
 		}
 	}
 }
@@ -193,6 +193,11 @@ type prometheus struct{ url string }
 // durations differ.
 func startPrometheus(t *testing.T, brokers ...*brokertest.Broker) *prometheus {
 	t.Helper()
+	return startPrometheusWith(t, shortened(rulesText(t)), every, brokers)
+}
+
+func startPrometheusWith(t *testing.T, rules string, interval time.Duration, brokers []*brokertest.Broker) *prometheus {
+	t.Helper()
 	program := brokertest.Need(t, bin+"prometheus")
 	sample, err := os.ReadFile(filepath.Join(brokertest.Root(), "deploy", "prometheus", "prometheus.yml"))
 	if err != nil {
@@ -203,8 +208,8 @@ func startPrometheus(t *testing.T, brokers ...*brokertest.Broker) *prometheus {
 	for _, b := range brokers {
 		targets = append(targets, strings.TrimPrefix(b.HTTPURL, "http://"))
 	}
-	config := strings.NewReplacer("localhost:15672", strings.Join(targets, `", "`), "15s", every.String()).Replace(string(sample))
-	must.Succeed(t, os.WriteFile(filepath.Join(dir, "alerts.yml"), []byte(shortened(rulesText(t))), 0o644))
+	config := strings.NewReplacer("localhost:15672", strings.Join(targets, `", "`), "15s", interval.String()).Replace(string(sample))
+	must.Succeed(t, os.WriteFile(filepath.Join(dir, "alerts.yml"), []byte(rules), 0o644))
 	file := filepath.Join(dir, "prometheus.yml")
 	if err := os.WriteFile(file, []byte(config), 0o644); err != nil {
 		t.Fatal(err)

@@ -9,7 +9,9 @@
 {{- range $rule := $group.rules }}
 {{- $unknown = without $unknown $rule.alert }}
 {{- if not (has $rule.alert $disabled) }}
-{{- $expr := regexReplaceAll "\\b(up|firemq_\\w+|rabbitmq_\\w+)\\b" $rule.expr (printf "${1}{%s}" $job) }}
+{{- $expr := regexReplaceAll "\\b(up|firemq[_:]\\w+|rabbitmq_\\w+)\\b" $rule.expr (printf "${1}{%s}" $job) }}
+{{- /* These names are labels. */}}
+{{- $expr = regexReplaceAll "\\b(rabbitmq_cluster(_permanent_id)?)\\{[^}]*\\}" $expr "${1}" }}
 {{- $_ := set $rule "expr" (replace (printf "%s}{" $job) (printf "%s, " $job) $expr) }}
 {{- $rules = append $rules $rule }}
 {{- end }}

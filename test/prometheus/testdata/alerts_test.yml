@@ -96,37 +96,46 @@ tests:
   - name: FireMQQueueGrows
     interval: 1m
     input_series:
+      - &identity {series: 'rabbitmq_identity_info{instance="b"}', values: '1x90'}
+      - &memory {series: 'firemq_memory_used_bytes{instance="b"}', values: '1x90'}
+      - &serving {series: 'firemq_serving_seconds{instance="b"}', values: '600x90'}
       - {series: 'firemq_queue_messages_ready{instance="b", vhost="/", queue="orders"}', values: '20000+120x60'}
     alert_rule_test:
       - alertname: FireMQQueueGrows
         eval_time: 40m
         exp_alerts:
-          - exp_labels: {severity: warning, vhost: /, queue: orders, instance: b}
+          - exp_labels: {severity: warning, vhost: /, queue: orders, signal: backlog}
             exp_annotations:
               summary: "Queue orders in vhost / grows by 2 messages per second"
               runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#a-queue-keeps-growing
   - name: FireMQQueueWithoutConsumers
     interval: 1m
     input_series:
+      - *identity
+      - *memory
+      - *serving
       - {series: 'firemq_queue_consumers{instance="b", vhost="/", queue="orders"}', values: '0x30'}
-      - {series: 'firemq_queue_messages_ready{instance="b", vhost="/", queue="orders"}', values: '5x30'}
+      - {series: 'firemq_queue_stalled{instance="b", vhost="/", queue="orders"}', values: '1x30'}
     alert_rule_test:
       - alertname: FireMQQueueWithoutConsumers
         eval_time: 20m
         exp_alerts:
-          - exp_labels: {severity: warning, vhost: /, queue: orders, instance: b}
+          - exp_labels: {severity: warning, vhost: /, queue: orders, signal: consumers}
             exp_annotations:
               summary: "Queue orders in vhost / has messages but no consumers"
               runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#a-queue-keeps-growing
   - name: FireMQDeliveryLimitDrops
     interval: 1m
     input_series:
+      - *identity
+      - *memory
+      - *serving
       - {series: 'firemq_queue_delivery_limit_drops_total{instance="b", vhost="/", queue="orders"}', values: '0x5 1x90'}
     alert_rule_test:
       - alertname: FireMQDeliveryLimitDrops
         eval_time: 10m
         exp_alerts:
-          - exp_labels: {severity: warning, instance: b, vhost: /, queue: orders}
+          - exp_labels: {severity: warning, signal: drops, vhost: /, queue: orders}
             exp_annotations:
               summary: "Queue orders in vhost / drops messages at its delivery limit; set a dead-letter exchange"
               runbook_url: https://github.com/firemq/firemq/blob/main/docs/queues.md#delivery-limit
@@ -184,6 +193,7 @@ tests:
   - name: a healthy broker
     interval: 1m
     input_series:
+      - *identity
       - {series: 'up{job="firemq", instance="b"}', values: '1x60'}
       - {series: 'rabbitmq_alarms_memory_used_watermark{instance="b"}', values: '0x60'}
       - {series: 'rabbitmq_alarms_free_disk_space_watermark{instance="b"}', values: '0x60'}
@@ -213,6 +223,9 @@ tests:
   - name: large but healthy backlogs, and short-lived certificates
     interval: 1m
     input_series:
+      - *identity
+      - *memory
+      - *serving
       # A stream without consumers, and an offline MQTT session.
       - {series: 'firemq_queue_messages_ready{instance="b", vhost="/", queue="events"}', values: '20000+6000x60'}
       - {series: 'firemq_queue_consumers{instance="b", vhost="/", queue="events"}', values: '0x60'}
@@ -245,21 +258,24 @@ tests:
   - name: FireMQKafkaGroupLagging
     interval: 1m
     input_series:
+      - *identity
+      - *memory
+      - *serving
       - {series: 'firemq_kafka_group_lag{instance="b", vhost="/", group="slow", topic="t"}', values: '20000+100x40'}
       - {series: 'firemq_kafka_group_lag{instance="b", vhost="/", group="stopped", topic="t"}', values: '20000x40'}
       - {series: 'firemq_kafka_group_lag{instance="b", vhost="/", group="replaying", topic="t"}', values: '90000-100x40'}
       - {series: 'firemq_kafka_group_lag{instance="b", vhost="/", group="close", topic="t"}', values: '100+10x40'}
     alert_rule_test:
       - alertname: FireMQKafkaGroupLagging
-        eval_time: 29m
+        eval_time: 3m
       - alertname: FireMQKafkaGroupLagging
-        eval_time: 31m
+        eval_time: 4m
         exp_alerts:
-          - exp_labels: {severity: warning, instance: b, vhost: /, group: slow, topic: t}
+          - exp_labels: {severity: warning, signal: kafka_lag, vhost: /, group: slow, topic: t}
             exp_annotations:
-              summary: "Kafka group slow in vhost / is 23100 records behind on topic t, and is not catching up"
+              summary: "Kafka group slow in vhost / is 20400 records behind on topic t, and is not catching up"
               runbook_url: https://github.com/firemq/firemq/blob/main/docs/kafka.md#consumer-groups-and-lag
-          - exp_labels: {severity: warning, instance: b, vhost: /, group: stopped, topic: t}
+          - exp_labels: {severity: warning, signal: kafka_lag, vhost: /, group: stopped, topic: t}
             exp_annotations:
               summary: "Kafka group stopped in vhost / is 20000 records behind on topic t, and is not catching up"
               runbook_url: https://github.com/firemq/firemq/blob/main/docs/kafka.md#consumer-groups-and-lag
