@@ -1,6 +1,6 @@
 name: firemq
 description: The Dart client for FireMQ, a message broker.
-version: 0.2.0
+version: 0.3.0
 publish_to: none
 
 environment:
