@@ -7,7 +7,7 @@ import "github.com/firemq/firemq/broker/queue"
 // delivery limit by default, so the operator may not expect that loss, and it is reported.
 func (t *turn) drop(d *deadItem) error {
 	if diedOfSize(d) {
-		return OversizedError{Seq: d.Entry.Seq, Size: int(d.Entry.Size)}
+		return OversizedError{Seq: d.q.numbering.Shown(d.Entry.Seq), Size: int(d.Entry.Size)}
 	}
 	if d.Reason != queue.DeliveryLimit {
 		return nil

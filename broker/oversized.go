@@ -43,7 +43,17 @@ func OversizedIn(q *Queue) *Oversized {
 	if !current {
 		return nil
 	}
-	return o
+	shown := *o
+	shown.Seq = shownPosition(q, o)
+	return &shown
+}
+
+// shownPosition returns the number that selects the message in a command. A crash shifts it.
+func shownPosition(q *Queue, o *Oversized) uint64 {
+	if q.IsStream() {
+		return o.Seq
+	}
+	return q.numbering.Shown(o.Seq)
 }
 
 // takeOversized moves the session's report out of a delivery, which is reused.
@@ -135,7 +145,7 @@ func reportOversized(t *turn, q *Queue, c *Conn, o *Oversized) {
 	if !q.oversized.Record(*o, t.mono) || o.Skipped { // the session logs each skipped message
 		return
 	}
-	details := []any{"queue", q.name, "vhost", q.vhost, position, o.Seq, "size", o.Size, "protocol", o.Protocol, "peer", o.Connection, "user", o.User}
+	details := []any{"queue", q.name, "vhost", q.vhost, position, shownPosition(q, o), "size", o.Size, "protocol", o.Protocol, "peer", o.Connection, "user", o.User}
 	if o.Limit == "" {
 		q.b.log.Warn("message may be too large for its consumers, which disconnect while they have it; "+fix, details...)
 		return

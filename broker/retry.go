@@ -21,7 +21,9 @@ const (
 func (q *Queue) Faults() Faults {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.faults.Current(&q.sm, q.retained())
+	f := q.faults.Current(&q.sm, q.retained())
+	f.ReadSeq = q.numbering.Shown(f.ReadSeq)
+	return f
 }
 
 // headUnreadable removes the head if err proves that its record is corrupt. Otherwise it pauses the
@@ -37,7 +39,7 @@ func (q *Queue) headUnreadable(t *turn, err error) {
 	first := q.faults.ReadFailed(e.Seq, err)
 	if first {
 		q.b.log.Error("cannot read message from the journal; it stays queued and the read is retried",
-			"queue", q.name, "vhost", q.vhost, "seq", e.Seq, "error", err)
+			"queue", q.name, "vhost", q.vhost, "seq", q.numbering.Shown(e.Seq), "error", err)
 	}
 	q.sm.Pause(true)
 	q.b.timers.setEarlier(timerKey{q, readRetry}, t.mono+readRetryMillis)

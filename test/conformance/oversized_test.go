@@ -157,9 +157,7 @@ func TestOversizedMessageIsKeptAndReported(t *testing.T) {
 			if !strings.Contains(f.Cause, "sequence number 1 ") || !strings.Contains(f.Cause, c.cause) {
 				t.Fatalf("the finding is %+v", f)
 			}
-			for _, command := range regexp.MustCompile(`"firemq ([^"]+)"`).FindAllStringSubmatch(f.Action, -1) {
-				t.Log(brokertest.Run(t, "", nil, append(strings.Fields(command[1]), "--url", b.API.URL)...))
-			}
+			b.runAdvice(t, f)
 			b.awaitIdle(t, c.queue, 1)
 			if d, _, err := b.ch.Get("too-large", true); len(d.Body) != largeBody {
 				t.Errorf("the finding's commands moved %d bytes, error %v", len(d.Body), err)
@@ -169,6 +167,27 @@ func TestOversizedMessageIsKeptAndReported(t *testing.T) {
 			}
 		})
 	}
+}
+
+func (b limitedBroker) runAdvice(t *testing.T, f api.Finding) {
+	for _, command := range regexp.MustCompile(`"firemq ([^"]+)"`).FindAllStringSubmatch(f.Action, -1) {
+		t.Log(brokertest.Run(t, "", nil, append(strings.Fields(command[1]), "--url", b.API.URL)...))
+	}
+}
+
+// A crash shifts the sequence numbers of later messages.
+func TestOversizedMessageCanBeMovedAfterACrash(t *testing.T) {
+	t.Parallel()
+	b := startLimited(t)
+	must.Get(b.ch.QueueDeclare("q", true, false, false, false, nil))(t)
+	b.Crash(t)
+	b = connectLimited(t, b.Broker)
+	b.fill(t, "", "q")
+	b.askWithoutMaxDelivery(t, fmq1.OpGet, &fmq1.Get{RID: 1, Queue: "q"})
+	b.awaitIdle(t, "q", 2)
+	b.AwaitLog(t, `too large for .* seq=\d{16} `)
+	b.runAdvice(t, b.finding(t, "q"))
+	b.awaitIdle(t, "too-large", 1)
 }
 
 func TestOversizedStreamMessageIsReportedByOffset(t *testing.T) {
