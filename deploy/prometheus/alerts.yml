@@ -14,6 +14,9 @@ groups:
         # The excluded findings concern one node, and have their own alerts.
         expr: firemq_health_findings{severity="critical", code!~"memory-alarm|disk-alarm|certificate-expired"}
       - record: firemq:node
+        labels: {signal: retained}
+        expr: firemq_health_findings{code="dead-letters-retained"}
+      - record: firemq:node
         labels: {signal: stalled}
         expr: firemq_queue_stalled
       - record: firemq:node
@@ -161,6 +164,14 @@ groups:
         annotations:
           summary: "Queue {{ $labels.queue }} in vhost {{ $labels.vhost }} has messages but no consumers"
           runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#a-queue-keeps-growing
+
+      - alert: FireMQDeadLettersRetained
+        expr: firemq:cluster{signal="retained"}
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.rabbitmq_cluster }} has dead letters that no queue accepts; run firemq ctl diagnose"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/queues.md#dead-letters
 
       - alert: FireMQDeliveryLimitDrops
         expr: max_over_time(firemq:cluster{signal="drops"}[55m])

@@ -12,6 +12,7 @@ function objectPage(f, user) {
   if (f.code.startsWith("federation") && user.policies) return link("admin", "federation");
   if (f.kind === "queue" || f.kind === "exchange") return link(`${f.kind}s`, f.vhost, f.name);
   if (f.kind === "topic" || f.kind === "transaction") return link("streams");
+  if (f.kind === "group") return link("streams", "kafka", f.vhost, f.name);
   if (f.kind === "connection") return link("connections", f.name);
   if (f.kind === "user") return user.admin && link("admin", "users", f.name);
   if (f.kind === "vhost") return user.admin && link("admin", "vhosts", f.name);

@@ -29,6 +29,7 @@ tests:
       - {series: 'firemq_stream_consumer_position{instance="a", pod="a", consumer="c"}', values: '1x5 stale'}
       - {series: 'firemq_stream_consumer_position{instance="b", pod="b", consumer="c"}', values: '_x9 1x5 10x5'}
       - {series: 'firemq_queue_stalled{instance="x", pod="x", queue="q"}', values: '1x20'}
+      - {series: 'firemq_health_findings{instance="x", pod="x", severity="warning", code="dead-letters-retained"}', values: '1x20'}
       # These raise no alert.
       - {series: 'firemq_queue_stalled{instance="x", pod="x", queue="slow"}', values: '1 1 1 0 1 1 1 0x13'}
       - {series: 'firemq_queue_stalled{instance="a", pod="a", queue="deleted"}', values: '1 1 stale'}
@@ -45,6 +46,7 @@ tests:
           - {labels: '{alertname="FireMQKafkaGroupLagging", rabbitmq_cluster_permanent_id="1"}', value: 11}
           - {labels: '{alertname="FireMQStreamConsumerStalled", rabbitmq_cluster_permanent_id="1"}', value: 11}
           - {labels: '{alertname="FireMQQueueStalled", queue="q", rabbitmq_cluster_permanent_id="2"}', value: 18}
+          - {labels: '{alertname="FireMQDeadLettersRetained", rabbitmq_cluster_permanent_id="2"}', value: 18}
   - name: the alerts of a removed broker end
     interval: 1m
     input_series:
