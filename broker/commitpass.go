@@ -109,7 +109,7 @@ func (p *commitPass) dispatch(t *turn, queues []*Queue) {
 		} else {
 			q.dispatch(t)
 		}
-		if len(q.orphans) > 0 {
+		if q.hasOrphans {
 			q.await(p.committed) // the publisher may have seen q.waiting and not registered q again
 		}
 		q.mu.Unlock()
