@@ -204,10 +204,21 @@ func (f *pubFlags) send(ctx context.Context, t terminal, b batch) error {
 		return errors.New("the broker is too old for --json over the FireMQ protocol; use an amqp:// URL")
 	}
 	// The confirms of the earlier messages count even after an error.
-	if err := cmp.Or(p.Flush(ctx), err); err != nil {
+	if err := cmp.Or(flush(ctx, p), err); err != nil {
 		return explainFor(ctx, c, err, f.queue)
 	}
 	return b.report(t, time.Since(begin))
+}
+
+// flush waits a little longer after Ctrl-C, so that an import can be resumed without duplicates.
+func flush(ctx context.Context, p *fire.Publisher) error {
+	err := p.Flush(ctx)
+	if ctx.Err() != nil {
+		grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
+		defer cancel()
+		p.Flush(grace)
+	}
+	return err
 }
 
 func publishAll(ctx context.Context, p *fire.Publisher, b batch) error {

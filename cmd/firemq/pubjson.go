@@ -198,7 +198,7 @@ func (x *fileImport) publish(ctx context.Context, t terminal, file io.Reader, li
 				return
 			}
 			n++
-			if results.Failed() || !yield(x.convert(stored), nil) {
+			if !results.Next() || !yield(x.convert(stored), nil) {
 				return
 			}
 		}

@@ -3,6 +3,7 @@ package messagefile
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -173,4 +174,18 @@ func FuzzRead(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestResultsTellUnconfirmedFromUnsent(t *testing.T) {
+	r, refused := NewResults([]int{1, 3, 5, 7, 9}), errors.New("refused")
+	for range 4 {
+		r.Next()
+	}
+	r.Record(1, nil)
+	r.Record(2, refused)
+	r.Record(3, nil)
+	const want = "line 3: refused; confirmed: 2 of 5 messages; unconfirmed lines: 3, 7-9; nothing was sent from line 9"
+	if r.Next() || r.Explain(refused).Error() != want {
+		t.Error(r.Explain(refused))
+	}
 }

@@ -12,6 +12,7 @@ type Results struct {
 
 	mu         sync.Mutex
 	confirmed  []bool
+	sent       int
 	total      int // of confirmed messages
 	failedLine int // of the first failure, or 0
 }
@@ -33,11 +34,14 @@ func (r *Results) Record(n uint64, err error) {
 	}
 }
 
-// Failed reports whether a message has failed.
-func (r *Results) Failed() bool {
+// Next counts a message that is about to be sent. It returns false after a failure.
+func (r *Results) Next() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.failedLine != 0
+	if r.failedLine == 0 {
+		r.sent++
+	}
+	return r.failedLine == 0
 }
 
 // Explain adds the lines of the unconfirmed messages to the error that has ended the publishing.
@@ -53,7 +57,11 @@ func (r *Results) Explain(err error) error {
 	case len(r.lines):
 		return fmt.Errorf("%w; all %d messages were confirmed", err, r.total)
 	}
-	return fmt.Errorf("%w; confirmed: %d of %d messages; unconfirmed lines: %s", err, r.total, len(r.lines), r.unconfirmed())
+	err = fmt.Errorf("%w; confirmed: %d of %d messages; unconfirmed lines: %s", err, r.total, len(r.lines), r.unconfirmed())
+	if r.sent < len(r.lines) { // after a lost connection, the others may have arrived
+		err = fmt.Errorf("%w; nothing was sent from line %d", err, r.lines[r.sent])
+	}
+	return err
 }
 
 // unconfirmed returns ranges such as "2, 7-9". The publisher's window bounds their number.
