@@ -23,6 +23,8 @@ const (
 	// suspectSize is the smallest body that is suspected of exceeding a limit which only the client
 	// knows, such as that of RabbitMQ's Java client or of a WebSocket library.
 	suspectSize = 1 << 20
+	// maxSpared bounds spareCompanions for one message, which could itself be the cause.
+	maxSpared = 1000
 	// oversizedShownMillis is how long a message is reported whose effect cannot be checked.
 	oversizedShownMillis = 3600_000
 )
@@ -73,30 +75,38 @@ func suspectOversized(t *turn, q *Queue, c *Conn, e *queue.Entry) {
 	if e.Size >= suspectSize && e.Redelivered {
 		reportOversized(t, q, c, &Oversized{Excess: Excess{Size: int(e.Size)}, Seq: e.Seq})
 	}
-	e.Oversized = isLastSuspectAttempt(q, e) // for diedOfSize
+	e.Oversized = e.Size >= suspectSize && isLastAttempt(q, e) // for diedOfSize
 }
 
-func isLastSuspectAttempt(q *Queue, e *queue.Entry) bool {
-	return e.Size >= suspectSize && q.DeliveryLimit() != queue.None && int64(e.Deliveries) >= q.DeliveryLimit()
+func isLastAttempt(q *Queue, e *queue.Entry) bool {
+	return q.DeliveryLimit() != queue.None && int64(e.Deliveries) >= q.DeliveryLimit()
 }
 
-// spareCompanions is called with the deliveries of a closed channel. Those that were prefetched with a
-// suspect message have failed as often as it has, and would be dropped when it leaves the queue. They
-// get one more attempt without it.
+// spareCompanions is called with the deliveries of a closed channel. The small messages that were
+// prefetched with a suspect fail as often as it does, and their delivery limit would drop them. So the
+// close counts only for the large ones, which leave the queue first.
 func spareCompanions(ch *Channel, left *unackedRing) {
+	var suspected, repeated bool
 	// A client reads no further than the suspect, so few deliveries are unacknowledged before it.
 	for i := range min(left.End(), settleNow) {
-		s := left.At(i)
-		if s.Queue == nil || !s.Entry.Redelivered || !isLastSuspectAttempt(s.Queue, &s.Entry) || !ch.closeCounts(s) {
-			continue
+		if s := left.At(i); s.Queue != nil && s.Entry.Size >= suspectSize && ch.closeCounts(s) {
+			suspected = true
+			repeated = repeated || s.Entry.Redelivered
 		}
-		for j := range left.End() {
-			other := left.At(j)
-			if j != i && other.Queue != nil && other.Queue.settings.Load().DeadLetterExchange == nil {
-				other.Entry.Oversized = true
-			}
-		}
+	}
+	if !suspected {
 		return
+	}
+	for i := range left.End() {
+		s := left.At(i)
+		q, e := s.Queue, &s.Entry
+		// A limit of 0 asks for at most one delivery.
+		atRisk := q != nil && e.Size < suspectSize && q.DeliveryLimit() > 0 && q.settings.Load().DeadLetterExchange == nil
+		// The first close with a large message usually has another cause, unless it follows another suspect.
+		if atRisk && (repeated || e.Uncounted > 0 || isLastAttempt(q, e)) && e.Uncounted < maxSpared && ch.closeCounts(s) {
+			e.Oversized = true
+			e.Uncounted++
+		}
 	}
 }
 
@@ -136,7 +146,7 @@ func ReportOversized(c *Consumer, o *Oversized) {
 
 // reportOversized records and logs a message. The Peer must not be locked.
 func reportOversized(t *turn, q *Queue, c *Conn, o *Oversized) {
-	position, fix := "seq", "upgrade the client or raise its limit, or use firemq ctl move --sequence to put the message in another queue"
+	position, fix := "seq", "upgrade the client or raise its limit, or pause the queue and set the message aside with firemq ctl move --sequence"
 	if q.role == roleCursor {
 		q = q.cursor.source
 		position, fix = "offset", "upgrade the client or raise its limit, or start the consumer at the next offset"

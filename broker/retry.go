@@ -79,6 +79,7 @@ func (q *Queue) retryRead(t *turn) {
 func (q *Queue) retainDeadLetter(t *turn, d *queue.Dead, cause error) {
 	q.noteChange()
 	e := &d.Entry
+	q.faults.Removed(e.Seq) // consumers no longer receive it
 	dropCommitted(e, q.b.store.Committed())
 	if cause == ErrNoSpace && e.Death != 0 {
 		q.sm.RetainFirst(*e)

@@ -121,7 +121,8 @@ var findings = map[string]words{
 		"Check the disk, file permissions and the open-file limit. To discard the message, use \"firemq ctl delete-messages --sequence\"."},
 	"message-too-large": {api.Warning, "queue", `A message is too large for a consumer\.`,
 		`The message with sequence number 1 needs 200 bytes, and the frame_max of .+ is 100\. The last attempt was .+ ago\.`,
-		`Raise the client's size limit. To set the message aside, run "firemq ctl declare-queue too-large" and "firemq ctl move --sequence 1 'a b' too-large".`},
+		`Raise the client's size limit. To set the message aside, run "firemq ctl declare-queue too-large", "firemq ctl pause-queue 'a b'", ` +
+			`"firemq ctl move --sequence 1 'a b' too-large" and "firemq ctl resume-queue 'a b'".`},
 	"messages-corrupt": {api.Critical, "queue", `The queue lost messages to disk corruption\.`, `1 message failed the checksum .+`,
 		"Check the disk. Stop the broker and run \"firemq doctor\" to verify the remaining data."},
 	"delayed-messages-blocked": {api.Warning, "exchange", `The exchange cannot route delayed messages .+`, `It keeps 1 message .+'q' is full\.`,

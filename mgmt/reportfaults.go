@@ -32,13 +32,15 @@ func reportQueueFaults(f broker.Faults, v *broker.QueueView, found func(severity
 			"Set a dead-letter exchange with a bound queue to keep such messages. Check why consumers requeue them or disconnect, or raise delivery-limit.")
 	}
 	if f.DeadLetterError != nil {
+		summary := "The queue cannot forward its dead letters."
 		advice := "Bind a queue to the dead-letter exchange, or consume from the full target queue."
 		if f.DeadLetterError == broker.ErrNoSpace {
 			advice = "Free or add disk space, or consume or purge long queues."
 		} else if _, oversized := f.DeadLetterError.(broker.OversizedError); oversized {
-			advice = `Set a dead-letter exchange with a bound queue, which then receives them. Raise the client's size limit, and run "firemq ctl replay".`
+			advice = `Set a dead-letter exchange with a bound queue, which then receives them. Raise the client's size limit, and run "firemq ctl replay" on that queue.`
+			summary = "The queue keeps messages that may be too large for its consumers."
 		}
-		found(api.Warning, "dead-letters-retained", "The queue cannot forward its dead letters.",
+		found(api.Warning, "dead-letters-retained", summary,
 			fmt.Sprintf("It retains %s for a retry. The last attempt failed: %v.", count(v.DeadLetters, "message", "messages"), f.DeadLetterError),
 			advice)
 	}

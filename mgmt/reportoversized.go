@@ -36,15 +36,20 @@ func (d *doctor) oversized(q *broker.Queue, v *broker.QueueView) (blocks bool) {
 		f.Action = "Upgrade the client's SDK, or raise limits.frame"
 	}
 	switch {
+	case o.Skipped && v.DeadLetters > 0:
+		f.Cause += " The broker skipped the message, as MQTT requires, and keeps it as a dead letter."
+		f.Action += "."
 	case o.Skipped:
 		f.Cause += " The broker rejected the message, as MQTT requires."
 		f.Action += ". To keep such messages, give the queue a dead-letter exchange with a policy, or set mqtt.keep_oversized."
 	case q.IsStream():
 		f.Action += fmt.Sprintf(". To skip the message, start the consumer at offset %d.", o.Seq+1)
 	default:
+		// Without the pause, a client that reconnects holds the message most of the time.
 		const parking = "too-large"
-		f.Action += fmt.Sprintf(`. To set the message aside, run "%s" and "%s %s".`, ctlCommand("declare-queue", v.VHost, parking),
-			ctlCommand(fmt.Sprint("move --sequence ", o.Seq), v.VHost, v.Name), parking)
+		f.Action += fmt.Sprintf(`. To set the message aside, run "%s", "%s", "%s %s" and "%s".`,
+			ctlCommand("declare-queue", v.VHost, parking), ctlCommand("pause-queue", v.VHost, v.Name),
+			ctlCommand(fmt.Sprint("move --sequence ", o.Seq), v.VHost, v.Name), parking, ctlCommand("resume-queue", v.VHost, v.Name))
 	}
 	d.find(f)
 	return !o.Skipped && o.Limit != ""

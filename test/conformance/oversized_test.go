@@ -277,19 +277,48 @@ func (b limitedBroker) recoverRetained(t *testing.T, queue string) {
 	}
 }
 
+// disconnectWith closes a consumer of "q" that holds deliveries, and waits for the ready messages.
+func (b limitedBroker) disconnectWith(t *testing.T, held, ready int) {
+	t.Helper()
+	conn := must.Get(amqp091.Dial(b.AMQPURL))(t)
+	deliveries := must.Get(must.Get(conn.Channel())(t).Consume("q", "", false, false, false, false, nil))(t)
+	for range held {
+		<-deliveries
+	}
+	conn.Close()
+	b.awaitIdle(t, "q", ready)
+}
+
+func TestOversizedMessagesDoNotDropThoseAheadOfThem(t *testing.T) {
+	t.Parallel()
+	const limit = 6
+	b := startLimited(t)
+	must.Get(b.ch.QueueDeclare("q", true, false, false, false, amqp091.Table{"x-queue-type": "quorum", "x-delivery-limit": limit}))(t)
+	must.Get(b.ch.PublishWithDeferredConfirm("", "q", false, false, amqp091.Publishing{}))(t).Wait()
+	for range limit {
+		b.disconnectWith(t, 1, 1)
+	}
+	for _, small := range []int{2, 3} {
+		b.fill(t, "", "q")
+		for range limit {
+			b.disconnectWith(t, small+1, small+1)
+		}
+		b.disconnectWith(t, small+1, small)
+	}
+	must.Eventually(t, "a retained message is not reported as poison", func() bool {
+		return b.findingOf(t, "redelivered-without-end", "q").Code == ""
+	})
+	b.disconnectWith(t, 3, 2) // without a large message, the limit applies again
+}
+
 func TestOversizedMessageOutlivesTheDeliveryLimit(t *testing.T) {
 	t.Parallel()
 	b := startLimited(t)
 	must.Get(b.ch.QueueDeclare("q", true, false, false, false, amqp091.Table{"x-queue-type": "quorum", "x-delivery-limit": 2}))(t)
 	b.fill(t, "", "q")
-	for _, ready := range []int{2, 2, 1} { // the small message was prefetched each time, and stays
-		conn := must.Get(amqp091.Dial(b.AMQPURL))(t)
-		deliveries := must.Get(must.Get(conn.Channel())(t).Consume("q", "", false, false, false, false, nil))(t)
-		<-deliveries
-		<-deliveries
-		conn.Close()
-		b.awaitIdle(t, "q", ready)
-	}
+	b.disconnectWith(t, 2, 2)
+	b.disconnectWith(t, 2, 2)
+	b.disconnectWith(t, 2, 1)
 	if d, _, err := b.ch.Get("q", true); string(d.Body) != "small" {
 		t.Fatalf("the next message has %d bytes, error %v", len(d.Body), err)
 	}
