@@ -19,7 +19,7 @@ func init() {
 		companions[p+"s"], companions["web-"+p+"s"] = companions["amqps"], companions["amqps"]
 	}
 	maps.Copy(samples, map[string]sampleSet{
-		"mqtt-exchange": names, "mqtt-max-sessions": counts, "mqtt-prefetch": counts,
+		"mqtt-exchange": names, "mqtt-max-sessions": counts, "mqtt-prefetch": counts, "mqtt-keep-oversized": boolSamples,
 		"mqtt-max-subscriptions":  {good: []sample{{"1", ""}, {"50000", ""}}, bad: []sample{{"-1", "between 0 and"}}},
 		"mqtt-topic-mapping":      {good: []sample{{"rabbitmq", ""}, {"lossless", ""}}, bad: []sample{{"exact", "lossless or rabbitmq"}}},
 		"mqtt-sys-interval":       {good: []sample{{"0", ""}, {"1m", ""}}, bad: []sample{{"-1s", "between"}}},
