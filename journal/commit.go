@@ -381,6 +381,7 @@ func (j *Journal) persist(s *segment, do func() error) error {
 			err = do()
 		}
 	}
+	j.stalled.Store(false) // before OnStall, whose receiver may call Sync at once
 	if err == nil {
 		if j.o.OnStall != nil {
 			j.o.OnStall(nil)
