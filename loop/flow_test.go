@@ -162,7 +162,15 @@ func TestPausedWhileReceiving(t *testing.T) {
 		addr := listen(t, s, func(c *Conn) Session {
 			conns <- c
 			return &funcs{
-				data:    func(b []byte) (int, int) { got.Add(int64(len(b))); return len(b), 0 },
+				data: func(b []byte) (int, int) {
+					// A reader goroutine must pause between two reads. After a pause from
+					// outside, it takes one more chunk only if its next read had started.
+					if opt.Goroutines && got.Load() == 0 {
+						c.Pause(1)
+					}
+					got.Add(int64(len(b)))
+					return len(b), 0
+				},
 				drained: func() { drained <- struct{}{} },
 			}
 		})
@@ -170,10 +178,8 @@ func TestPausedWhileReceiving(t *testing.T) {
 		c := wait(t, conns, "connection")
 		nc.Write([]byte("x"))
 		must.Eventually(t, "the first byte", func() bool { return got.Load() == 1 })
-		c.Pause(1)
-		if opt.Goroutines {
-			nc.Write([]byte("y")) // its reader is in a read, which takes one chunk more
-			must.Eventually(t, "the second byte", func() bool { return got.Load() == 2 })
+		if !opt.Goroutines {
+			c.Pause(1)
 		}
 		was := got.Load()
 		nc.Write(make([]byte, 100_000))
