@@ -46,15 +46,15 @@ func (op dirOp) apply(names map[string]*memNode) {
 }
 
 type memNode struct {
-	data   []byte
-	safe   []byte
+	data   sparse
+	safe   sparse
 	writes []memWrite // what leads from safe to data, in order
 }
 
-// memWrite is one WriteAt, or a Truncate to off when data is nil.
+// memWrite is one WriteAt, or a Truncate to off when data is empty.
 type memWrite struct {
 	off  int64
-	data []byte
+	data sparse
 }
 
 // NewMem makes an empty file system.
@@ -64,7 +64,7 @@ func NewMem() *Mem {
 
 // Synced is the Crash that leaves nothing except what was synced.
 func (m *Mem) Synced() *Mem {
-	return m.survivor(func(*memDir) int { return 0 }, func(n *memNode) []byte { return slices.Clone(n.safe) })
+	return m.survivor(func(*memDir) int { return 0 }, func(n *memNode) sparse { return n.safe.clone() })
 }
 
 // Crash gives a new file system with what a power failure might leave of m, which stays as it
@@ -73,11 +73,11 @@ func (m *Mem) Synced() *Mem {
 // written sectors, whatever their order, so writes may be lost, torn or swapped.
 func (m *Mem) Crash(seed uint64) *Mem {
 	rng := rand.New(rand.NewPCG(seed, 0x5bd1e995))
-	return m.survivor(func(d *memDir) int { return rng.IntN(len(d.ops) + 1) }, func(n *memNode) []byte { return n.crash(rng) })
+	return m.survivor(func(d *memDir) int { return rng.IntN(len(d.ops) + 1) }, func(n *memNode) sparse { return n.crash(rng) })
 }
 
 // survivor copies m with a number of each directory's unsynced changes, and the given content of each file.
-func (m *Mem) survivor(changes func(*memDir) int, content func(*memNode) []byte) *Mem {
+func (m *Mem) survivor(changes func(*memDir) int, content func(*memNode) sparse) *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	after := NewMem()
@@ -92,7 +92,7 @@ func (m *Mem) survivor(changes func(*memDir) int, content func(*memNode) []byte)
 			n := names[name]
 			if copies[n] == nil {
 				data := content(n)
-				copies[n] = &memNode{data: data, safe: slices.Clone(data)}
+				copies[n] = &memNode{data: data, safe: data.clone()}
 			}
 			names[name] = copies[n]
 		}
@@ -101,41 +101,26 @@ func (m *Mem) survivor(changes func(*memDir) int, content func(*memNode) []byte)
 	return after
 }
 
-func (n *memNode) crash(rng *rand.Rand) []byte {
-	data := slices.Clone(n.safe)
+func (n *memNode) crash(rng *rand.Rand) sparse {
+	data := n.safe.clone()
 	keep := [...]int{0, 50, 90, 100}[rng.IntN(4)] // percent of this file's sectors
 	for _, w := range n.writes {
-		if w.data == nil {
+		if w.data.size == 0 {
 			if rng.IntN(100) < keep {
-				data = resize(data, w.off)
+				data.truncate(w.off)
 			}
 			continue
 		}
-		for done := int64(0); done < int64(len(w.data)); {
+		for done := int64(0); done < w.data.size; {
 			off := w.off + done
-			piece := min(sector-off%sector, int64(len(w.data))-done)
+			piece := min(sector-off%sector, w.data.size-done)
 			if rng.IntN(100) < keep {
-				data = writeAt(data, w.data[done:done+piece], off)
+				data.writeAt(w.data.slice(done, done+piece), off)
 			}
 			done += piece
 		}
 	}
 	return data
-}
-
-func resize(b []byte, n int64) []byte {
-	if n <= int64(len(b)) {
-		return b[:n]
-	}
-	return append(b, make([]byte, n-int64(len(b)))...)
-}
-
-func writeAt(b, p []byte, off int64) []byte {
-	if end := off + int64(len(p)); end > int64(len(b)) {
-		b = resize(b, end)
-	}
-	copy(b[off:], p)
-	return b
 }
 
 func notExist(op, name string) error { return &fs.PathError{Op: op, Path: name, Err: fs.ErrNotExist} }
@@ -156,7 +141,7 @@ func (m *Mem) Create(name string) (File, error) {
 		op := dirOp{add: base, node: n}
 		op.apply(d.now)
 		d.ops = append(d.ops, op)
-	} else if len(n.data) > 0 {
+	} else if n.data.size > 0 {
 		n.truncate(0)
 	}
 	return &memFile{m: m, n: n, name: name, write: true}, nil
@@ -289,10 +274,10 @@ func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
 	if err := f.use("read"); err != nil {
 		return 0, err
 	}
-	if off >= int64(len(f.n.data)) {
+	if off >= f.n.data.size {
 		return 0, io.EOF
 	}
-	n := copy(p, f.n.data[off:])
+	n := f.n.data.readAt(p, off)
 	if n < len(p) {
 		return n, io.EOF
 	}
@@ -306,8 +291,9 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 		return 0, err
 	}
 	if len(p) > 0 {
-		f.n.data = writeAt(f.n.data, p, off)
-		f.n.writes = append(f.n.writes, memWrite{off, slices.Clone(p)})
+		data := sparseOf(p).clone()
+		f.n.data.writeAt(data, off)
+		f.n.writes = append(f.n.writes, memWrite{off, data})
 	}
 	return len(p), nil
 }
@@ -323,7 +309,7 @@ func (f *memFile) Truncate(size int64) error {
 }
 
 func (n *memNode) truncate(size int64) {
-	n.data = resize(n.data, size)
+	n.data.truncate(size)
 	n.writes = append(n.writes, memWrite{off: size})
 }
 
@@ -334,10 +320,10 @@ func (f *memFile) Sync() error {
 		return err
 	}
 	for _, w := range f.n.writes {
-		if w.data == nil {
-			f.n.safe = resize(f.n.safe, w.off)
+		if w.data.size == 0 {
+			f.n.safe.truncate(w.off)
 		} else {
-			f.n.safe = writeAt(f.n.safe, w.data, w.off)
+			f.n.safe.writeAt(w.data, w.off)
 		}
 	}
 	f.n.writes = nil
@@ -347,7 +333,7 @@ func (f *memFile) Sync() error {
 func (f *memFile) Size() (int64, error) {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()
-	return int64(len(f.n.data)), f.use("size")
+	return f.n.data.size, f.use("size")
 }
 
 func (*memFile) Map(int64) ([]byte, error) { return nil, errors.ErrUnsupported }
@@ -368,7 +354,7 @@ func (m *Mem) Used() (bytes int64) {
 	defer m.mu.Unlock()
 	for _, d := range m.dirs {
 		for _, n := range d.now {
-			bytes += int64(len(n.data))
+			bytes += n.data.size
 		}
 	}
 	return bytes
