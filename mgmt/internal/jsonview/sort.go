@@ -20,55 +20,85 @@ func (o Order[S]) First(items iter.Seq[S], n int) []S {
 	if n == 0 {
 		return nil
 	}
-	type keyed struct {
-		key   Key
-		index int
-		item  S
+	r := ranking{limit: n, keyed: o.Key != nil, reverse: o.Reverse}
+	if o.Default != nil {
+		r.byDefault = func(a, b any) int { return o.Default(a.(*S), b.(*S)) }
 	}
-	compare := func(a, b *keyed) int {
-		c := a.key.compare(&b.key)
-		reversible := c != 0 || o.Key == nil
-		if c == 0 && o.Default != nil {
-			c = o.Default(&a.item, &b.item)
-		}
-		c = cmp.Or(c, cmp.Compare(a.index, b.index))
-		if o.Reverse && reversible {
-			return -c
-		}
-		return c
-	}
-	var kept []*keyed // the candidates, followed by unused entries up to the capacity
-	var last *keyed   // the n-th item so far, if it is known
-	trim := func() {
-		slices.SortFunc(kept, compare)
-		kept = kept[:min(n, len(kept))]
-	}
-	next, index := new(keyed), 0
+	var next *candidate
 	for item := range items {
-		*next = keyed{index: index, item: item}
-		index++
-		if o.Key != nil {
-			next.key = o.Key(&next.item)
-		}
-		if last != nil && compare(next, last) > 0 {
-			continue
-		}
-		kept = slices.Grow(kept, 1)[:len(kept)+1]
-		next, kept[len(kept)-1] = kept[len(kept)-1], next
 		if next == nil {
-			next = new(keyed)
+			next = &candidate{item: new(S)}
 		}
-		if len(kept)/2 >= max(n, 32) {
-			trim()
-			last = kept[n-1]
+		stored := next.item.(*S)
+		*stored = item
+		if o.Key != nil {
+			next.key = o.Key(stored)
 		}
+		next = r.offer(next)
 	}
-	trim()
-	first := make([]S, len(kept))
-	for i, k := range kept {
-		first[i] = k.item
+	r.trim()
+	first := make([]S, len(r.kept))
+	for i, c := range r.kept {
+		first[i] = *c.item.(*S)
 	}
 	return first
+}
+
+// candidate is an item of a list, with the values that determine its rank.
+type candidate struct {
+	key   Key
+	index int // in the list
+	item  any // a pointer
+}
+
+// ranking selects the first candidates of an Order. It is not generic, so that the API's many item
+// types share one compiled sort.
+type ranking struct {
+	limit     int
+	keyed     bool
+	reverse   bool
+	byDefault func(a, b any) int // may be nil
+
+	offered int
+	kept    []*candidate // followed by discarded candidates, up to the capacity
+	last    *candidate   // the worst within the limit at the latest trim, or nil
+}
+
+// offer adds the list's next item. It returns a discarded candidate for reuse, or nil.
+func (r *ranking) offer(c *candidate) *candidate {
+	c.index = r.offered
+	r.offered++
+	if r.last != nil && r.compare(c, r.last) > 0 {
+		return c
+	}
+	end := len(r.kept)
+	r.kept = slices.Grow(r.kept, 1)[:end+1]
+	discarded := r.kept[end]
+	r.kept[end] = c
+	if len(r.kept)/2 >= max(r.limit, 32) {
+		r.trim()
+		r.last = r.kept[r.limit-1]
+	}
+	return discarded
+}
+
+// trim sorts the candidates, and discards those beyond the limit.
+func (r *ranking) trim() {
+	slices.SortFunc(r.kept, r.compare)
+	r.kept = r.kept[:min(r.limit, len(r.kept))]
+}
+
+func (r *ranking) compare(a, b *candidate) int {
+	c := a.key.compare(&b.key)
+	reversible := c != 0 || !r.keyed
+	if c == 0 && r.byDefault != nil {
+		c = r.byDefault(a.item, b.item)
+	}
+	c = cmp.Or(c, cmp.Compare(a.index, b.index))
+	if r.reverse && reversible {
+		return -c
+	}
+	return c
 }
 
 // SortBy returns the first items of a list in the order of FieldKey. Equal items keep their order.
