@@ -8,6 +8,7 @@ import (
 
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -39,7 +40,7 @@ func (d *heldDisk) let() {
 // open is a client of a broker on the disk.
 func (d *heldDisk) open(t *testing.T) *client {
 	b := openSmall(t, d.fs)
-	if err := b.AddFirstUser("guest", "guest"); err != nil {
+	if err := testuser.AddGuest(b); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { b.Close() })

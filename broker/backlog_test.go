@@ -12,6 +12,7 @@ import (
 
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -64,7 +65,7 @@ func realBroker(b *testing.B) (br *Broker, drop func()) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	if err := br.AddFirstUser("guest", "guest"); err != nil {
+	if err := testuser.AddGuest(br); err != nil {
 		b.Fatal(err)
 	}
 	return br, func() {

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -23,7 +24,7 @@ func TestNoFlippedBitYieldsAWrongMessage(t *testing.T) {
 			Codecs: map[message.Encoding]message.Codec{message.AMQP: plainCodec{}},
 		})
 		if err == nil && len(b.Users().Users()) == 0 {
-			err = b.AddFirstUser("guest", "guest")
+			err = testuser.AddGuest(b)
 		}
 		return b, err
 	}

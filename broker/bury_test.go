@@ -12,6 +12,7 @@ import (
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -110,7 +111,7 @@ func TestDeadLettersWaitForTheDisk(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := b.AddFirstUser("guest", "guest"); err != nil {
+	if err := testuser.AddGuest(b); err != nil {
 		t.Fatal(err)
 	}
 	c := connect(t, b)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
 )
@@ -27,7 +28,7 @@ func smallBroker(t *testing.T, fs vfs.FS, start Snapshot) *Broker {
 		t.Fatal(err)
 	}
 	if len(b.Users().Users()) == 0 {
-		if err := b.AddFirstUser("guest", "guest"); err != nil {
+		if err := testuser.AddGuest(b); err != nil {
 			t.Fatal(err)
 		}
 	}

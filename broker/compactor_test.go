@@ -9,6 +9,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/internal/vfs"
 )
@@ -35,7 +36,7 @@ func wastefulBroker(t *testing.T, check func(vfs.Op) error) (*Broker, *client) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { b.Close() })
-	if err := b.AddFirstUser("guest", "guest"); err != nil {
+	if err := testuser.AddGuest(b); err != nil {
 		t.Fatal(err)
 	}
 	c := connect(t, b)

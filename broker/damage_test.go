@@ -11,6 +11,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -33,7 +34,7 @@ func TestDamageFoundInReading(t *testing.T) {
 		return b
 	}
 	b := open()
-	if err := b.AddFirstUser("guest", "guest"); err != nil {
+	if err := testuser.AddGuest(b); err != nil {
 		t.Fatal(err)
 	}
 	c := connect(t, b)
@@ -109,7 +110,7 @@ func TestClockJumps(t *testing.T) {
 			t.Fatal(err)
 		}
 		if len(b.Users().Users()) == 0 {
-			if err := b.AddFirstUser("guest", "guest"); err != nil {
+			if err := testuser.AddGuest(b); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -405,7 +406,7 @@ func TestDelayedMessagesSurvive(t *testing.T) {
 					t.Fatal(err)
 				}
 				if len(start.Users.Users) == 0 {
-					if err := b.AddFirstUser("guest", "guest"); err != nil {
+					if err := testuser.AddGuest(b); err != nil {
 						t.Fatal(err)
 					}
 				}

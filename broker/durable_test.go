@@ -13,6 +13,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -31,7 +32,7 @@ func diskBroker(t testing.TB, fs vfs.FS, start Snapshot) (*Broker, Recovery) {
 		t.Fatal(err)
 	}
 	if len(b.Users().Users()) == 0 {
-		if err := b.AddFirstUser("guest", "guest"); err != nil {
+		if err := testuser.AddGuest(b); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/seeded"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
 )
@@ -48,7 +49,7 @@ func storePriorityQueue(t testing.TB, messages int, regroup bool) (o Options, co
 	}
 	b, _, err := Open(o)
 	must.Succeed(t, err)
-	must.Succeed(t, b.AddFirstUser("guest", "guest"))
+	must.Succeed(t, testuser.AddGuest(b))
 	c := connect(t, b)
 	c.declare(QueueDeclare{Name: "q", Durable: true, Args: table.Table{number("x-max-priority", 99)}})
 	o.Start = b.Snapshot()

@@ -18,6 +18,7 @@ import (
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/seeded"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
 )
@@ -275,7 +276,7 @@ func (s *simulation) open() {
 		if s.p != nil {
 			s.t.Fatal("the users are lost")
 		}
-		if err := b.AddFirstUser("guest", "guest"); err != nil {
+		if err := testuser.AddGuest(b); err != nil {
 			s.t.Fatal(err)
 		}
 	}

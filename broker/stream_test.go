@@ -17,6 +17,7 @@ import (
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/seeded"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/internal/vfs"
 )
@@ -184,7 +185,7 @@ func openOn(t *testing.T, fs vfs.FS) *client {
 		Codecs: map[message.Encoding]message.Codec{message.AMQP: plainCodec{}},
 	})
 	if err == nil && len(b.Users().Users()) == 0 {
-		err = b.AddFirstUser("guest", "guest")
+		err = testuser.AddGuest(b)
 	}
 	if err != nil || len(found.Damaged) > 0 {
 		t.Fatal(err, found.Damaged)

@@ -24,6 +24,7 @@ import (
 	"github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
 	"github.com/firemq/firemq/internal/seeded"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -105,7 +106,7 @@ func (r *tableRun) boot() {
 	b, found, err := Open(r.options())
 	r.must(err)
 	if len(b.Users().Users()) == 0 {
-		r.must(b.AddFirstUser("guest", "guest"))
+		r.must(testuser.AddGuest(b))
 	}
 	b.streams.compactor.Stop()
 	o := b.compactorOptions()

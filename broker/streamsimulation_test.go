@@ -16,6 +16,7 @@ import (
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/seeded"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -56,7 +57,7 @@ func startStreamRun(t *testing.T, disk *vfs.Mem, saved Snapshot, seed uint64) *s
 		}},
 	})
 	if err == nil && len(b.Users().Users()) == 0 {
-		err = b.AddFirstUser("guest", "guest")
+		err = testuser.AddGuest(b)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -3,6 +3,7 @@ package broker
 import (
 	"testing"
 
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -13,7 +14,7 @@ func TestLongBacklogsAreSweptInPieces(t *testing.T) {
 	fs.MakeDir(testDir)
 	b := openSmall(t, fs)
 	defer b.Close()
-	if err := b.AddFirstUser("guest", "guest"); err != nil {
+	if err := testuser.AddGuest(b); err != nil {
 		t.Fatal(err)
 	}
 	c := connect(t, b)

@@ -13,6 +13,7 @@ import (
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/seeded"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -248,7 +249,7 @@ func TestMoveSurvivesACrash(t *testing.T) {
 		}
 		start := Snapshot{VHosts: []string{"/"}}
 		b := open(fs, start)
-		if err := b.AddFirstUser("guest", "guest"); err != nil {
+		if err := testuser.AddGuest(b); err != nil {
 			t.Fatal(err)
 		}
 		const n = 400

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -48,7 +49,7 @@ func TestVacanciesEndAfterTheGracePeriod(t *testing.T) {
 			return b
 		}
 		b := open(Snapshot{VHosts: []string{"/"}})
-		if err := b.AddFirstUser("guest", "guest"); err != nil {
+		if err := testuser.AddGuest(b); err != nil {
 			t.Fatal(err)
 		}
 		closeOwner(t, b)

@@ -90,9 +90,10 @@ type router struct{ byLength map[int][]*endpoint }
 
 func newRouter(list []endpoint) *router {
 	rt := &router{byLength: make(map[int][]*endpoint)}
+	escapeBraces := strings.NewReplacer("{", "%7B", "}", "%7D")
 	for i := range list {
 		e := &list[i]
-		e.parts, _ = splitPath(strings.NewReplacer("{", "%7B", "}", "%7D").Replace(e.path))
+		e.parts, _ = splitPath(escapeBraces.Replace(e.path))
 		rt.byLength[len(e.parts)] = append(rt.byLength[len(e.parts)], e)
 	}
 	for _, l := range rt.byLength {

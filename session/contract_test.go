@@ -23,6 +23,7 @@ import (
 	"github.com/firemq/firemq/internal/leak"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/procs"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/sessiontest"
@@ -81,7 +82,7 @@ func newScene(t *testing.T, p protocol, configure ...func(*broker.Options)) *sce
 		t.Fatal(err)
 	}
 	s := &scene{T: t, protocol: p, broker: b}
-	if s.hub, err = mqtt.Open(b, mqtt.HubOptions{}); err != nil || b.AddFirstUser("guest", "guest") != nil {
+	if s.hub, err = mqtt.Open(b, mqtt.HubOptions{}); err != nil || testuser.AddGuest(b) != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {

@@ -15,6 +15,7 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/seeded"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
 )
@@ -254,7 +255,7 @@ func (w *world) open(fs *vfs.Mem) error {
 		return err
 	}
 	if len(w.b.Users().Users()) == 0 {
-		if err := w.b.AddFirstUser("guest", "guest"); err != nil {
+		if err := testuser.AddGuest(w.b); err != nil {
 			return err
 		}
 	}

@@ -130,7 +130,7 @@ var arrows = map[string][]string{
 
 	// Bytes in, broker calls, bytes out; and sockets, which know no protocol.
 	"session":                           {"internal/monotonic", "pool", "internal/forwarded"},
-	"session/internal/sessiontest":      {"broker", "internal/must", "internal/vfs", "journal", "pool"},
+	"session/internal/sessiontest":      {"broker", "internal/must", "internal/testuser", "internal/vfs", "journal", "pool"},
 	"session/internal/driver":           {"internal/admission", "internal/flow", "internal/urgency", "broker", "broker/auth", "frames/table", "session"},
 	"session/amqp":                      {"broker", "broker/auth", "broker/message", "broker/queue", "frames/amqp", "frames/table", "pool", "session", "session/internal/driver", "session/amqp10"},
 	"session/amqp10":                    {"broker", "broker/auth", "broker/message", "broker/policy", "frames/table", "internal/frames/amqp10", "internal/frames/amqp10/filter", "session/internal/driver", "pool", "route", "session"},
@@ -228,6 +228,7 @@ var arrows = map[string][]string{
 	// Tests of the whole and programs for readers.
 	"internal/rawamqp":         {"frames/amqp", "frames/table"},
 	"internal/must":            {},
+	"internal/testuser":        {"broker/auth"},
 	"internal/tier":            {},
 	"internal/seeded":          {},
 	"test/internal/brokertest": {"internal/apiclient", "internal/cluster/status", "internal/listeners", "internal/procgroup", "internal/leak", "internal/ports", "sdk/go"},
@@ -253,7 +254,7 @@ var arrows = map[string][]string{
 }
 
 // testSupport lists the packages that every test may import.
-var testSupport = []string{"internal/leak", "internal/must", "internal/seeded", "internal/testca", "internal/tier"}
+var testSupport = []string{"internal/leak", "internal/must", "internal/seeded", "internal/testca", "internal/testuser", "internal/tier"}
 
 // testArrows says what the tests of a package may import beside its arrows, itself and testSupport.
 var testArrows = map[string][]string{

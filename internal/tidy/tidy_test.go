@@ -26,9 +26,15 @@ func parse(t *testing.T, path, text string) *source {
 	return s
 }
 
+// parsed caches the result of repository. The tests run one after the other.
+var parsed []*source
+
 // repository reads every file that git would track.
 func repository(t *testing.T) []*source {
 	t.Helper()
+	if parsed != nil {
+		return slices.Clone(parsed)
+	}
 	root := filepath.Join("..", "..")
 	if _, err := os.Stat(filepath.Join(root, "test")); errors.Is(err, fs.ErrNotExist) {
 		t.Skip("a module archive omits the repository's other modules")
@@ -63,6 +69,7 @@ func repository(t *testing.T) []*source {
 	if err != nil {
 		t.Fatal(err)
 	}
+	parsed = slices.Clone(files)
 	return files
 }
 

@@ -18,6 +18,7 @@ import (
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/amqp/text"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/session/internal/driver"
 )
 
@@ -234,7 +235,7 @@ func TestPropertiesOfAnotherProtocolAreConverted(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer b.Close()
-	if err := b.AddFirstUser("guest", "guest"); err != nil {
+	if err := testuser.AddGuest(b); err != nil {
 		t.Fatal(err)
 	}
 	c := openChannel(t, b, Options{})

@@ -11,6 +11,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/internal/frames/amqp10"
 	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/pool"
 	"github.com/firemq/firemq/session/internal/sessiontest"
 )
@@ -29,7 +30,7 @@ func newClient(t testing.TB, o broker.Options, remote net.IP) *client {
 	o.Start.VHosts = []string{"/"}
 	b, _, err := broker.Open(o)
 	if err == nil {
-		err = b.AddFirstUser("guest", "guest")
+		err = testuser.AddGuest(b)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -26,6 +26,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	wire "github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/pool"
 	"github.com/firemq/firemq/session/internal/sessiontest"
 )
@@ -725,7 +726,7 @@ func FuzzSession(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		b.AddFirstUser("guest", "guest")
+		testuser.AddGuest(b)
 		l := newLink(t, b, Options{})
 		for len(in) > 0 {
 			n := min(len(in), 1+r.IntN(400))

@@ -25,6 +25,7 @@ import (
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
 	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/sessiontest"
@@ -65,7 +66,7 @@ func newSceneWith(t testing.TB, journal string, offloading broker.Offloading) *s
 		Audit:      slog.New(slog.NewTextHandler(&s.audit, nil)),
 		Codecs:     map[message.Encoding]message.Codec{message.AMQP: amqp.PropertyCodec{}},
 	})
-	if err != nil || s.broker.AddFirstUser("guest", "guest") != nil {
+	if err != nil || testuser.AddGuest(s.broker) != nil {
 		t.Fatal(err)
 	}
 	s.hub, _ = OpenHub(s.broker, slog.New(slog.DiscardHandler), 0)

@@ -15,6 +15,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/amqp"
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/sessiontest"
@@ -41,7 +42,7 @@ func withFixture(t *testing.T, test func(*fixture)) {
 			Start: broker.Snapshot{VHosts: []string{"/"}}, FS: vfs.NewMem(), JournalDir: "/journal",
 			Codecs: map[message.Encoding]message.Codec{message.AMQP: amqp.PropertyCodec{}},
 		})
-		if err != nil || b.AddFirstUser("guest", "guest") != nil {
+		if err != nil || testuser.AddGuest(b) != nil {
 			t.Fatal(err)
 		}
 		defer b.Close()

@@ -15,6 +15,7 @@ import (
 	"github.com/firemq/firemq/broker/auth"
 	wire "github.com/firemq/firemq/internal/frames/stream"
 	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/session/internal/sessiontest"
 )
@@ -32,7 +33,7 @@ func newBroker(t testing.TB, o broker.Options) *broker.Broker {
 	o.Start.VHosts = []string{"/"}
 	b, _, err := broker.Open(o)
 	if err == nil {
-		err = b.AddFirstUser("guest", "guest")
+		err = testuser.AddGuest(b)
 	}
 	if err != nil {
 		t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/sessiontest"
@@ -55,7 +56,7 @@ func open(t testing.TB, protocol string, disk vfs.FS) *pipe {
 		o.FS, o.JournalDir = disk, "/journal"
 	}
 	b, _, err := broker.Open(o)
-	if err != nil || b.AddFirstUser("guest", "guest") != nil {
+	if err != nil || testuser.AddGuest(b) != nil {
 		t.Fatal(err)
 	}
 	hub, err := mqtt.Open(b, mqtt.HubOptions{})

@@ -6,6 +6,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
 	"github.com/firemq/firemq/pool"
@@ -27,7 +28,7 @@ func OpenBroker(t testing.TB, o broker.Options) *broker.Broker {
 			t.Errorf("%d buffers are still lent after the broker closed", n-before)
 		}
 	})
-	must.Succeed(t, b.AddFirstUser("guest", "guest"))
+	must.Succeed(t, testuser.AddGuest(b))
 	return b
 }
 

@@ -30,7 +30,8 @@ type step struct {
 
 // run reports each package on w when it ends.
 func (s step) run(root string, tests []test, w io.Writer) *tally {
-	s.env = os.Environ()
+	// The compiler and the linker otherwise spend much time in GC. runPackage unsets it for the tests.
+	s.env = append(os.Environ(), "GOGC=400")
 	if s.race {
 		s.env = append(s.env, "CGO_ENABLED=1")
 	}
@@ -94,8 +95,7 @@ func (s step) compile(root string, packages [][]test) {
 	}
 	for module, dirs := range byModule {
 		cmd := s.command(filepath.Join(root, module), "list", append([]string{"-e", "-export", "-test"}, dirs...)...)
-		cmd.Env = append(cmd.Environ(), "GOGC=400") // the compiler otherwise spends much time in GC
-		cmd.Run()                                   // go test reports any error, for each package that it affects
+		cmd.Run() // go test reports any error, for each package that it affects
 	}
 }
 
@@ -107,7 +107,7 @@ func (s step) runPackage(root string, tests []test, w io.Writer) *tally {
 		names = append(names, t.name)
 	}
 	// Go's result cache does not track the broker binary, hence -count=1. "make lint" runs vet.
-	cmd := s.command(filepath.Join(root, dir), "test", "-json", "-count=1", "-vet=off", "-timeout=20m",
+	cmd := s.command(filepath.Join(root, dir), "test", "-json", "-count=1", "-vet=off", "-timeout=20m", "-exec=env -u GOGC",
 		fmt.Sprint("-short=", s.short), fmt.Sprint("-parallel=", s.parallel), "-run=^("+strings.Join(names, "|")+")$", ".")
 	cmd.Stderr = w
 	events, err := cmd.Output()

@@ -77,7 +77,9 @@ func Compress(compression int16, plain []byte) []byte {
 	case 2:
 		return snappy.Encode(nil, plain)
 	case 3:
-		w = lz4.NewWriter(&out)
+		blocks := lz4.NewWriter(&out)
+		blocks.Apply(lz4.BlockSizeOption(lz4.Block64Kb)) // as Kafka's Java client; the size is valid
+		w = blocks
 	case 4:
 		w, _ = zstd.NewWriter(&out, zstd.WithEncoderConcurrency(1))
 	default:
