@@ -2,9 +2,9 @@
 groups:
   - name: firemq
     rules:
-      # Only a cluster's leader reports queues, so a failover replaces their series. These rules copy
-      # the signals that alerts need into firemq:cluster, which names the cluster instead of the node.
-      # They depend on their order.
+      # Only a cluster's leader reports queues and links, so a failover replaces their series. These
+      # rules copy the signals that alerts need into firemq:cluster, which names the cluster instead
+      # of the node. They depend on their order.
 
       - record: firemq:identity
         expr: topk by (job, instance) (1, rabbitmq_identity_info) and on (job, instance) firemq_memory_used_bytes
@@ -46,6 +46,12 @@ groups:
       - record: firemq:node
         labels: {signal: mqtt_backlog}
         expr: firemq_mqtt_offline_session_messages >= 10000
+      - record: firemq:node
+        labels: {signal: shovel_up}
+        expr: firemq_shovel_up
+      - record: firemq:node
+        labels: {signal: link_up}
+        expr: firemq_federation_link_up
 
       - record: firemq:cluster
         # A missing signal keeps its last value until a leader has served for two minutes, in which
@@ -226,7 +232,7 @@ groups:
 
       - alert: FireMQShovelDown
         # A static shovel has no vhost.
-        expr: firemq_shovel_up == 0
+        expr: firemq:cluster{signal="shovel_up"} == 0
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -234,7 +240,7 @@ groups:
           runbook_url: https://github.com/firemq/firemq/blob/main/docs/shovels.md#status
 
       - alert: FireMQFederationLinkDown
-        expr: firemq_federation_link_up == 0
+        expr: firemq:cluster{signal="link_up"} == 0
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -28,6 +28,10 @@ tests:
       - {series: 'firemq_stream_consumer_lag{instance="b", pod="b", consumer="c"}', values: '_x9 9x5 0x5'}
       - {series: 'firemq_stream_consumer_position{instance="a", pod="a", consumer="c"}', values: '1x5 stale'}
       - {series: 'firemq_stream_consumer_position{instance="b", pod="b", consumer="c"}', values: '_x9 1x5 10x5'}
+      - {series: 'firemq_shovel_up{instance="a", pod="a", shovel="s"}', values: '0x5 stale'}
+      - {series: 'firemq_shovel_up{instance="b", pod="b", shovel="s"}', values: '_x8 0x6 1x5'}
+      - {series: 'firemq_federation_link_up{instance="a", pod="a", upstream="u"}', values: '0x5 stale'}
+      - {series: 'firemq_federation_link_up{instance="b", pod="b", upstream="u"}', values: '_x8 0x6 1x5'}
       - {series: 'firemq_queue_stalled{instance="x", pod="x", queue="q"}', values: '1x20'}
       - {series: 'firemq_health_findings{instance="x", pod="x", severity="warning", code="dead-letters-retained"}', values: '1x20'}
       # These raise no alert.
@@ -45,6 +49,8 @@ tests:
           - {labels: '{alertname="FireMQQueueStalled", queue="q", rabbitmq_cluster_permanent_id="1"}', value: 12}
           - {labels: '{alertname="FireMQKafkaGroupLagging", rabbitmq_cluster_permanent_id="1"}', value: 11}
           - {labels: '{alertname="FireMQStreamConsumerStalled", rabbitmq_cluster_permanent_id="1"}', value: 11}
+          - {labels: '{alertname="FireMQShovelDown", rabbitmq_cluster_permanent_id="1"}', value: 10}
+          - {labels: '{alertname="FireMQFederationLinkDown", rabbitmq_cluster_permanent_id="1"}', value: 10}
           - {labels: '{alertname="FireMQQueueStalled", queue="q", rabbitmq_cluster_permanent_id="2"}', value: 18}
           - {labels: '{alertname="FireMQDeadLettersRetained", rabbitmq_cluster_permanent_id="2"}', value: 18}
   - name: the alerts of a removed broker end
