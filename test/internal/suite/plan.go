@@ -57,7 +57,7 @@ var rules = []rule{
 	{"test", "test/kafka", "OtherProtocols RetryAfterFailover *OpensWhole *OfFormat*"},
 	{"test", "test/crash", "Kill *OpenWhole* *OpensWhole"},
 	{"test", "test/cluster", "BackupOfThePreviousReleaseIsRestored"},
-	{"test", "test/internal/suite", "Every* CIRunsEveryJob Assignment Omitted* Tally"},
+	{"test", "test/internal/suite", "Every* CIRunsEveryJob Assignment Batches Omitted* Tally"},
 
 	{"load", "test/pressure", "*"},
 	{"load", "test/scale", "*"},

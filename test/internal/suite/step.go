@@ -30,7 +30,7 @@ type step struct {
 
 // run reports each package on w when it ends.
 func (s step) run(root string, tests []test, w io.Writer) *tally {
-	// The compiler and the linker otherwise spend much time in GC. runPackage unsets it for the tests.
+	// The compiler and the linker otherwise spend much time in GC. runBatch unsets it for the tests.
 	s.env = append(os.Environ(), "GOGC=400")
 	if s.race {
 		s.env = append(s.env, "CGO_ENABLED=1")
@@ -47,12 +47,12 @@ func (s step) run(root string, tests []test, w io.Writer) *tally {
 	total := newTally()
 	var running sync.WaitGroup
 	slots := make(chan struct{}, s.packages)
-	for _, tests := range packages {
+	for _, tests := range s.batch(packages, tests) {
 		slots <- struct{}{}
 		running.Go(func() {
 			defer func() { <-slots }()
 			var report bytes.Buffer
-			result := s.runPackage(root, tests, &report)
+			result := s.runBatch(root, tests, &report)
 			mu.Lock()
 			defer mu.Unlock()
 			total.add(result)
@@ -85,13 +85,42 @@ func (s step) group(tests []test, w io.Writer) [][]test {
 	})
 }
 
+// batchTests is the most tests that several packages contribute to one go command.
+const batchTests = 50
+
+// batch joins small packages of a short step, whose tests take less time than the start of a go
+// command. A package that also has other tests stays alone, because a batch shares one -run pattern.
+func (s step) batch(packages [][]test, all []test) (batches [][]test) {
+	counts := map[string]int{}
+	for _, t := range all {
+		counts[t.dir]++
+	}
+	open := map[string]int{} // the index of each module's latest batch that can grow
+	for _, tests := range packages {
+		first := tests[0]
+		if s.short && len(tests) == counts[first.dir] {
+			i, exists := open[first.module]
+			if exists && len(batches[i])+len(tests) <= batchTests {
+				batches[i] = slices.Concat(batches[i], tests)
+				continue
+			}
+			open[first.module] = len(batches)
+		}
+		batches = append(batches, tests)
+	}
+	return batches
+}
+
+// inModule returns the test's package as an argument of a go command in its module.
+func (t test) inModule() string { return "./" + strings.TrimPrefix(t.dir, t.module) }
+
 // compile fills the build cache. Otherwise, concurrent go commands would each compile the same
 // dependencies, and would do so beside running tests.
 func (s step) compile(root string, packages [][]test) {
 	byModule := map[string][]string{}
 	for _, tests := range packages {
 		t := tests[0]
-		byModule[t.module] = append(byModule[t.module], "./"+strings.TrimPrefix(t.dir, t.module))
+		byModule[t.module] = append(byModule[t.module], t.inModule())
 	}
 	for module, dirs := range byModule {
 		cmd := s.command(filepath.Join(root, module), "list", append([]string{"-e", "-export", "-test"}, dirs...)...)
@@ -99,28 +128,35 @@ func (s step) compile(root string, packages [][]test) {
 	}
 }
 
-// runPackage runs tests of one package. Each of them must report a result.
-func (s step) runPackage(root string, tests []test, w io.Writer) *tally {
-	dir := tests[0].dir
-	var names []string
+// runBatch runs tests of one module, one package at a time. Each test must report a result.
+func (s step) runBatch(root string, tests []test, w io.Writer) *tally {
+	var names, dirs []string
 	for _, t := range tests {
 		names = append(names, t.name)
+		dirs = append(dirs, t.inModule())
 	}
+	dirs = slices.Compact(dirs)
 	// Go's result cache does not track the broker binary, hence -count=1. "make lint" runs vet.
-	cmd := s.command(filepath.Join(root, dir), "test", "-json", "-count=1", "-vet=off", "-timeout=20m", "-exec=env -u GOGC",
-		fmt.Sprint("-short=", s.short), fmt.Sprint("-parallel=", s.parallel), "-run=^("+strings.Join(names, "|")+")$", ".")
+	flags := []string{
+		"-json", "-count=1", "-vet=off", "-timeout=20m", "-p=1", "-exec=env -u GOGC",
+		fmt.Sprint("-short=", s.short), fmt.Sprint("-parallel=", s.parallel), "-run=^(" + strings.Join(names, "|") + ")$",
+	}
+	cmd := s.command(filepath.Join(root, tests[0].module), "test", append(flags, dirs...)...)
 	cmd.Stderr = w
 	events, err := cmd.Output()
 	result := newTally()
 	err = cmp.Or(result.read(bytes.NewReader(events), w), err)
-	missing := slices.DeleteFunc(names, func(name string) bool {
-		return slices.ContainsFunc(result.times, func(t timing) bool { return t.test == name })
-	})
+	var missing []string
+	for _, t := range tests {
+		if !slices.ContainsFunc(result.times, func(ran timing) bool { return ran.pkg == t.dir && ran.test == t.name }) {
+			missing = append(missing, t.name)
+		}
+	}
 	if err == nil && len(missing) > 0 {
 		err = fmt.Errorf("no result for %s", strings.Join(missing, ", "))
 	}
 	if err != nil && result.failed == 0 {
-		fmt.Fprintf(w, "FAIL  %s: %v\n", dir, err)
+		fmt.Fprintf(w, "FAIL  %s: %v\n", strings.Join(dirs, " "), err)
 		result.failed++
 	}
 	return result

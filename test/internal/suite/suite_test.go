@@ -54,8 +54,8 @@ func TestCIRunsEveryJob(t *testing.T) {
 func tree(t *testing.T, path, source string) string {
 	root := t.TempDir()
 	must.Succeed(t, os.CopyFS(root, fstest.MapFS{
-		"go.mod":      {Data: []byte("module m\n")},
-		"test/go.mod": {Data: []byte("module m/test\n")},
+		"go.mod":      {Data: []byte("module " + module + "\n")},
+		"test/go.mod": {Data: []byte("module " + module + "/test\n")},
 		path:          {Data: []byte(source)},
 	}))
 	return root
@@ -105,6 +105,22 @@ func TestOmittedTestsAreReported(t *testing.T) {
 	packages := step{selects: everyTest}.group(must.Get(discover(root, "darwin"))(t), &report)
 	if len(packages) != 0 || !strings.Contains(report.String(), "2 tests of p") {
 		t.Errorf("would run %v, and reports %q", packages, &report)
+	}
+}
+
+func TestBatches(t *testing.T) {
+	all := []test{
+		{module: ".", dir: "a", job: "test"},
+		{module: ".", dir: "mixed", job: "test"},
+		{module: ".", dir: "mixed", job: "load"},
+		{module: "test", dir: "test/b", job: "test"},
+		{module: ".", dir: "z", job: "test"},
+	}
+	packages := [][]test{all[0:1], all[1:2], all[3:4], all[4:5]}
+	want := [][]test{{all[0], all[4]}, {all[1]}, {all[3]}}
+	got := step{short: true}.batch(packages, all)
+	if !slices.EqualFunc(got, want, slices.Equal) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
 

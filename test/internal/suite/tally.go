@@ -86,6 +86,9 @@ func (t *tally) read(r io.Reader, w io.Writer) error {
 
 func (t *tally) event(e event, w io.Writer) {
 	pkg := strings.TrimPrefix(e.Package, module+"/")
+	if pkg == module {
+		pkg = "."
+	}
 	key := e.Package + " " + e.Test
 	switch e.Action {
 	case "build-output":
