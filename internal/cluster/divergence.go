@@ -92,8 +92,8 @@ func (c *core) trusts(m *pb.Message) bool {
 
 // trustsSnapshot is trusts for the message of a snapshot. It must precede the transfer of the files.
 func (c *core) trustsSnapshot(m *pb.Message, s state) bool {
-	common := c.lineage.at(min(s.Index, c.hard.GetCommit()))
-	if !c.hasDiverged(m.GetFrom()) && s.lineage().contradicts(common) {
+	common := min(s.Index, c.hard.GetCommit())
+	if !c.hasDiverged(m.GetFrom()) && s.lineage().divergesFrom(c.lineage, common) {
 		c.diverged[m.GetFrom()] = ""
 	}
 	return c.trusts(m)

@@ -68,6 +68,12 @@ func (l lineage) contradicts(p position) bool {
 	return differ(own.Term, p.Term) || differ(own.Nonce, p.Nonce)
 }
 
+// divergesFrom reports whether two logs are known to differ up to index, which both must have. It
+// compares all epochs, because the nonce at index alone can be unknown.
+func (l lineage) divergesFrom(other lineage, index uint64) bool {
+	return slices.ContainsFunc(l.upTo(index), other.contradicts) || slices.ContainsFunc(other.upTo(index), l.contradicts)
+}
+
 // extend returns the lineage after entries have replaced the log from their first index on.
 func (l lineage) extend(entries []*pb.Entry) lineage {
 	if len(entries) == 0 {

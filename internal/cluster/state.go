@@ -167,7 +167,7 @@ func (d *disk) release(s state, log *wal.Log) error {
 func (d *disk) discard(s state) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if s.lineage().contradicts(d.durable.lineage().at(min(s.Index, d.durable.Index))) {
+	if s.lineage().divergesFrom(d.durable.lineage(), min(s.Index, d.durable.Index)) {
 		return errDiverged
 	}
 	if err := d.noteDiscarded(s.Index); err != nil {
