@@ -52,9 +52,13 @@ func (x *transfer) admitAll(p *picked) (e *Error) {
 	return e
 }
 
-// needsAdmitAll reports whether messages for these queues must be added one at a time.
-func needsAdmitAll(queues []*Queue) bool {
-	return len(queues) > 1 && slices.ContainsFunc(queues, func(q *Queue) bool { return isBounded(q, q.settings.Load()) })
+// needsSingles reports whether messages for these queues must be added one at a time. That is so for
+// admitAll, and for a TTL of 0, whose messages would otherwise take room until the batch ends.
+func needsSingles(queues []*Queue) bool {
+	return slices.ContainsFunc(queues, func(q *Queue) bool {
+		s := q.settings.Load()
+		return isBounded(q, s) && (len(queues) > 1 || s.Config.MessageTTL == 0)
+	})
 }
 
 // Stopped implements browse.Executor. A replay continues, because its messages have many destinations.

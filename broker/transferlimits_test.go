@@ -35,6 +35,27 @@ func TestMoveKeepsWhatItsDestinationWouldDrop(t *testing.T) {
 	}
 }
 
+func TestMovedMessagesWithATTLOfZeroTakeNoRoom(t *testing.T) {
+	n := newTestNode(t)
+	n.classic("from")
+	n.classic("dead")
+	n.classic("to", deadLetterTo("dead", number("x-max-priority", 9), number("x-max-length", 2), word("x-overflow", "reject-publish"))...)
+	n.putPriorities("to", "1")
+	n.ok(n.policyUpdate("^to$", number("message-ttl", 0)).Run(nil))
+	n.putPriorities("from", "7 8 9")
+	move := Transfer{Browse: Browse{Queue: "from"}, Deed: Move, To: "to", AllowDrops: true}
+	var shown Transferred
+	n.dryRun(func(*Review) (e *Error) {
+		shown, e = n.Transfer(&move)
+		return e
+	})
+	if r := n.transfer(move); r.Done != 3 || r.Done != shown.Done || r.Dropped != shown.Dropped {
+		t.Fatalf("the preview was %+v, and the result %+v", shown, r)
+	}
+	n.expect("to", "1")
+	n.expect("dead", "7 8 9")
+}
+
 func TestMoveStopsAtTheSizeLimitOfAStream(t *testing.T) {
 	n := newTestNode(t)
 	n.classic("from")
