@@ -108,6 +108,11 @@ func (m *lossModel) settleSome(s *modelStep) {
 		m.ok(m.ch.Reject(tag, true))
 	default:
 		s.requeued = true
+		for _, msg := range m.messages {
+			if msg.byGet && msg.tag <= tag && !m.hasIdleConsumer(msg.queue) {
+				s.getsFirst = append(s.getsFirst, msg.queue)
+			}
+		}
 		m.ok(m.ch.Nack(tag, true, true))
 	}
 }
@@ -259,6 +264,7 @@ func (m *lossModel) transferSome(s *modelStep) {
 	exact = exact && s.preview[0] == s.preview[1]
 	m.require(same || !exact || exposesExpired, "the preview was %+v, and the result %+v", shown, done)
 	s.moved, s.lossless = done.Done, !a.AllowDrops && !exposesExpired
+	s.refilled = a.Deed == Replay && done.Dropped > 0
 	if exposesExpired { // such a message leaves when it becomes the head, which is no loss by the action
 		s.preview = nil
 	}

@@ -66,6 +66,10 @@ type modelStep struct {
 	lossless bool    // no length limit may drop a message
 	preview  *[2]int // the lowest and the highest loss that was shown
 	renewed  bool    // counters have begun again
+	refilled bool    // the destination may have dead-lettered into the source
+	// getsFirst has queues whose consumer was busy when a basic.get returned. As in RabbitMQ, a nack
+	// of many deliveries returns those of gets first, and the limit applies in between.
+	getsFirst []string
 }
 
 func (m *lossModel) log(format string, args ...any) {
@@ -198,6 +202,9 @@ func (m *lossModel) run(operation func(*modelStep)) {
 			if m.expired(old) { // it was either moved, or removed when it became the head
 				continue
 			}
+			if s.refilled && !exists && m.overflows(&s, before, old.queue) { // either moved or pushed out
+				continue
+			}
 			moved++
 			s.deleted[body] = to == ""
 			old = modelMessage{queue: to}
@@ -248,5 +255,5 @@ func (m *lossModel) overflows(s *modelStep, before map[string]modelMessage, name
 	}
 	full := cfg.MaxLength >= 0 && n > cfg.MaxLength || cfg.MaxBytes >= 0 && bytes > cfg.MaxBytes
 	trimsFirst := s.requeued && !cfg.Quorum // as RabbitMQ's classic queues do
-	return cfg.Overflow == queue.DropHead && full && (trimsFirst || !m.hasIdleConsumer(name))
+	return cfg.Overflow == queue.DropHead && full && (trimsFirst || slices.Contains(s.getsFirst, name) || !m.hasIdleConsumer(name))
 }
