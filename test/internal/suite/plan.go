@@ -1,6 +1,7 @@
 package main
 
 import (
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -141,8 +142,12 @@ func dependsOnSeries(t test) bool {
 // isSeeded selects the tests that can have smaller inputs in the first tier, and a fixed seed.
 func isSeeded(t test) bool { return t.job == "test" && t.seeded }
 
+// longUnderRace matches the simulations that the race detector slows down most. They run with it
+// in the job more-race.
+var longUnderRace = regexp.MustCompile(`^Test(Simulation|CrashAtEvery|NoFlippedBit|DiskBudgetHolds)`)
+
 func isCore(t test) bool {
-	return t.job == "test" && slices.ContainsFunc(corePackages, func(dir string) bool {
+	return t.job == "test" && !longUnderRace.MatchString(t.name) && slices.ContainsFunc(corePackages, func(dir string) bool {
 		return strings.HasPrefix(t.dir+"/", dir+"/")
 	})
 }
