@@ -103,9 +103,12 @@ func (w *workload) audit() {
 	}
 }
 
-// auditBackup reads the restored broker.
-func (w *workload) auditBackup(before mark) {
+// auditBackup reads the restored broker. splitAt is nil unless it was recovered from a node's log.
+func (w *workload) auditBackup(before, splitAt mark) {
 	backlog := w.backlog.fork("restored backlog")
 	readers := append(w.streamReaders("restored"), reader{backlog, consumeAMQP("backlog", backlog)})
+	for _, r := range readers {
+		r.sink.splitAt = splitAt
+	}
 	w.readAll(before, []*node{w.c.restored}, readers)
 }

@@ -326,7 +326,7 @@ func backUp(c *campaign, n *node) func() {
 		c.firemq("restore", archive, "--data", c.restored.Options.Data)
 		c.firemq("doctor", "--data", c.restored.Options.Data)
 		c.restored.start()
-		c.load.auditBackup(before)
+		c.load.auditBackup(before, nil)
 		c.restored.wipe()
 	}
 }

@@ -83,6 +83,9 @@ type sink struct {
 	name       string
 	contract   contract
 	downstream bool // its queue is outside the cluster, so a restore does not affect it
+	// splitAt is set for the reader of a recovered node. Its log can end with entries that were not
+	// committed, and that the cluster has replaced.
+	splitAt mark
 
 	// Guarded by ledger.mu.
 	received map[*source]*receipts // has the sources whose messages must arrive
@@ -223,14 +226,21 @@ func (s *sink) read(stream string, offset int64, body []byte) {
 		return
 	}
 	at := position{stream, offset}
-	if before, ok := l.offsets[at]; ok && before != m {
+	if before, ok := l.offsets[at]; ok && before != m && (s.shares(before) || s.shares(m)) {
 		l.violateLocked("offset reused: %s found %v at offset %d, which had %v", s.name, m, offset, before)
 	}
-	l.offsets[at] = m
+	if s.shares(m) {
+		l.offsets[at] = m
+	}
 	if offset >= s.next {
 		s.next = offset + 1
 		s.receive(m, false)
 	}
+}
+
+// shares reports whether a message belongs to the common history of the sink's broker and the cluster.
+func (s *sink) shares(m message) bool {
+	return s.splitAt == nil || m.number < s.splitAt[m.source]
 }
 
 // resume returns the offset at which the reader of a stream continues. It lies before the last
@@ -273,6 +283,7 @@ func (s *sink) receive(m message, redelivered bool) {
 	// The broker delivers only what it has stored, and stores a transaction as a whole. Outside of
 	// one, a stream can commit a message just before the queues do.
 	switch fates := m.source.fates; {
+	case !s.shares(m):
 	case s.downstream && fates[m.number].rewound != nil: // proves nothing about the restored cluster
 	case m.source.transactional:
 		for i := range batchSize {

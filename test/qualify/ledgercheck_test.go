@@ -59,6 +59,18 @@ func TestLedgerFindsViolations(t *testing.T) {
 			f.sink.read("s", 0, f.plain[0].body())
 			f.sink.read("s", 0, f.plain[1].body())
 		}, "offset reused"},
+		"uncommitted tail of a recovered node": {exactlyOnce, func(f fixture) {
+			f.stream.splitAt = f.sink.ledger.mark()
+			f.sink.read("s", 0, f.plain[0].body())
+			f.stream.read("s", 0, f.tx[0].body())
+			f.sink.read("s", 0, f.plain[0].body())
+		}, ""},
+		"confirmed offset of a recovered node": {exactlyOnce, func(f fixture) {
+			confirm(f.plain[0])
+			f.stream.splitAt = f.sink.ledger.mark()
+			f.sink.read("s", 0, f.plain[0].body())
+			f.stream.read("s", 0, f.tx[0].body())
+		}, "offset reused"},
 		"overwritten value": {latestValue, func(f fixture) {
 			confirm(f.plain[0], f.plain[keyCount])
 			deliver(f.sink, f.plain[keyCount])

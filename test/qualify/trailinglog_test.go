@@ -26,6 +26,7 @@ const (
 func damageTrailingLog(c *campaign, n *node) func() {
 	before := c.load.mark()
 	c.compactDuringBurst(n)
+	splitAt := c.load.mark()
 	n.kill()
 	if c.rng.IntN(2) == 0 {
 		c.note("  power loss")
@@ -55,7 +56,7 @@ func damageTrailingLog(c *campaign, n *node) func() {
 		c.restored.Options.Env = nil
 		c.checkBodies(c.restored, sparseQueue, sparseMessages)
 		c.checkBodies(c.restored, oldQueue, oldMessages)
-		c.load.auditBackup(before)
+		c.load.auditBackup(before, splitAt)
 		c.restored.wipe()
 		for _, queue := range []string{sparseQueue, purgedQueue, burstQueue} {
 			c.healthy().call("DELETE", "/api/queues/%2F/"+queue, nil)
