@@ -7,8 +7,8 @@ package fmq1
 // The limits below bound what one declared length can allocate.
 
 //msgp:ignore Map
-//msgp:marshal ignore Get Cancelled
-//msgp:size ignore Get Cancelled
+//msgp:marshal ignore Auth Get Cancelled
+//msgp:size ignore Auth Get Cancelled
 
 //go:generate go run github.com/tinylib/msgp@v1.6.5 -io=false -tests=false -o messages_gen.go
 

@@ -12,58 +12,6 @@ const (
 	z2c18a699limitMaps   = 1024
 )
 
-// MarshalMsg implements msgp.Marshaler
-func (z *Auth) MarshalMsg(b []byte) (o []byte, err error) {
-	o = msgp.Require(b, z.Msgsize())
-	// check for omitted fields
-	zb0001Len := uint32(4)
-	var zb0001Mask uint8 /* 4 bits */
-	_ = zb0001Mask
-	if z.Mech == "" {
-		zb0001Len--
-		zb0001Mask |= 0x1
-	}
-	if z.User == "" {
-		zb0001Len--
-		zb0001Mask |= 0x2
-	}
-	if z.Pass == "" {
-		zb0001Len--
-		zb0001Mask |= 0x4
-	}
-	if z.Data == "" {
-		zb0001Len--
-		zb0001Mask |= 0x8
-	}
-	// variable map header, size zb0001Len
-	o = append(o, 0x80|uint8(zb0001Len))
-
-	// skip if no fields are to be emitted
-	if zb0001Len != 0 {
-		if (zb0001Mask & 0x1) == 0 { // if not omitted
-			// string "mech"
-			o = append(o, 0xa4, 0x6d, 0x65, 0x63, 0x68)
-			o = msgp.AppendString(o, z.Mech)
-		}
-		if (zb0001Mask & 0x2) == 0 { // if not omitted
-			// string "user"
-			o = append(o, 0xa4, 0x75, 0x73, 0x65, 0x72)
-			o = msgp.AppendString(o, z.User)
-		}
-		if (zb0001Mask & 0x4) == 0 { // if not omitted
-			// string "pass"
-			o = append(o, 0xa4, 0x70, 0x61, 0x73, 0x73)
-			o = msgp.AppendString(o, z.Pass)
-		}
-		if (zb0001Mask & 0x8) == 0 { // if not omitted
-			// string "data"
-			o = append(o, 0xa4, 0x64, 0x61, 0x74, 0x61)
-			o = msgp.AppendString(o, z.Data)
-		}
-	}
-	return
-}
-
 // UnmarshalMsg implements msgp.Unmarshaler
 func (z *Auth) UnmarshalMsg(bts []byte) (o []byte, err error) {
 	var field []byte
@@ -119,12 +67,6 @@ func (z *Auth) UnmarshalMsg(bts []byte) (o []byte, err error) {
 		}
 	}
 	o = bts
-	return
-}
-
-// Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
-func (z *Auth) Msgsize() (s int) {
-	s = 1 + 5 + msgp.StringPrefixSize + len(z.Mech) + 5 + msgp.StringPrefixSize + len(z.User) + 5 + msgp.StringPrefixSize + len(z.Pass) + 5 + msgp.StringPrefixSize + len(z.Data)
 	return
 }
 

@@ -4,12 +4,37 @@ import "github.com/tinylib/msgp/msgp"
 
 // These methods are not generated, because msgp gives a struct of this size pointer receivers and
 // the released API has value receivers.
-var _, _ msgp.MarshalSizer = Get{}, Cancelled{}
+var _, _, _ msgp.MarshalSizer = Auth{}, Get{}, Cancelled{}
 
 // appendKey adds a key to the fixmap that starts at b[at].
 func appendKey(b []byte, at int, name string) []byte {
 	b[at]++
 	return msgp.AppendString(b, name)
+}
+
+// MarshalMsg implements msgp.Marshaler.
+func (z Auth) MarshalMsg(b []byte) ([]byte, error) {
+	at := len(b)
+	b = msgp.AppendMapHeader(b, 0)
+	if z.Mech != "" {
+		b = msgp.AppendString(appendKey(b, at, "mech"), z.Mech)
+	}
+	if z.User != "" {
+		b = msgp.AppendString(appendKey(b, at, "user"), z.User)
+	}
+	if z.Pass != "" {
+		b = msgp.AppendString(appendKey(b, at, "pass"), z.Pass)
+	}
+	if z.Data != "" {
+		b = msgp.AppendString(appendKey(b, at, "data"), z.Data)
+	}
+	return b, nil
+}
+
+// Msgsize returns an upper bound of the encoded size.
+func (z Auth) Msgsize() int {
+	const keys = len("\x84\xa4mech\xa4user\xa4pass\xa4data")
+	return keys + 4*msgp.StringPrefixSize + len(z.Mech) + len(z.User) + len(z.Pass) + len(z.Data)
 }
 
 // MarshalMsg implements msgp.Marshaler.
