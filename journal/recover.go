@@ -149,7 +149,11 @@ func (j *Journal) checkpoint(files []file, last *scan) (c *Checkpoint, proven Po
 		return nil, proven, nil
 	}
 	if err != nil {
-		j.o.Log.Warn("journal: checkpoint ignored; replaying the whole journal", "reason", err)
+		// A checkpoint is obsolete once its segment is freed: the whole log then follows its position.
+		obsolete := proven > 0 && proven>>j.shift < j.extent.first
+		if !obsolete {
+			j.o.Log.Warn("journal: checkpoint ignored; replaying the whole journal", "reason", err)
+		}
 		j.afterReplay(func() error {
 			if proven <= j.committed.Load() {
 				return nil
