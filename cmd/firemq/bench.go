@@ -189,7 +189,7 @@ A preset is a named workload. Other flags override its values:
 	f.IntVar(&o.BrokerPID, "broker-pid", 0, "measure the CPU time and memory of this process ID and its children (Linux)")
 	f.Float64Var(&limits.rate, "min-rate", 0, "fail below this consume rate, or publish rate without consumers, in messages per second")
 	f.DurationVar(&limits.p99, "max-p99", 0, "fail if p99 delivery latency, or confirm latency without consumers, exceeds this duration")
-	f.BoolVar(&asJSON, "json", false, "print only the report, as one line of JSON per rate")
+	f.BoolVar(&asJSON, "json", false, "print only the report, as JSON; with several rates, one line per rate")
 	f.StringVar(&sheet, "csv", "", "write the per-second samples to this CSV `file`")
 	f.Lookup("size").DefValue, f.Lookup("rate").DefValue = "256", "" // not as Go's slices
 	f.StringVar(&page, "html", "", "write a self-contained HTML report to this `file`")
