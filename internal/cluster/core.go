@@ -69,6 +69,8 @@ type core struct {
 	fenced     bool              // see fence
 	silence    int               // ticks; see abdicate
 
+	transferTerm uint64 // of the last election that a leader has requested
+
 	lease   *lease
 	pending []proposal // of lease, in log order
 
@@ -136,8 +138,20 @@ func (c *core) step(m *pb.Message) error {
 	if m.GetType() == pb.MsgHeartbeat && m.GetTerm() >= c.hard.GetTerm() && m.GetCommit() > c.lastIndex() {
 		return errLogLost
 	}
+	c.transferTerm = max(c.transferTerm, transferTermOf(m))
 	c.raw.Step(m) // fails only for senders that are not members
 	return nil
+}
+
+// transferTermOf returns the term of the leadership transfer that a message belongs to, or 0.
+func transferTermOf(m *pb.Message) uint64 {
+	switch {
+	case m.GetType() == pb.MsgTimeoutNow: // the leader asks its successor to campaign
+		return m.GetTerm() + 1
+	case m.GetType() == pb.MsgVote && string(m.GetContext()) == "CampaignTransfer": // Raft's own marker
+		return m.GetTerm()
+	}
+	return 0
 }
 
 // stepSnapshot receives a snapshot message with the state s, whose files have been fetched.

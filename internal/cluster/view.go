@@ -76,7 +76,11 @@ func (n *Node) publish(c *core) {
 		n.cfg.Log.Info("cluster leader elected", "leader", leader.Name, "term", s.GetTerm())
 	} else if v.leader != "" {
 		v.lost = time.Now()
-		n.cfg.Log.Warn("cluster leader lost; clients wait for an election", "previous", v.leader)
+		if s.GetTerm() > v.term && s.GetTerm() == c.transferTerm {
+			n.cfg.Log.Info("cluster leadership transfer started", "previous", v.leader)
+		} else {
+			n.cfg.Log.Warn("cluster leader lost; clients wait for an election", "previous", v.leader)
+		}
 	}
 	n.renewView()
 	v.leader, v.term = leader.Name, s.GetTerm()

@@ -99,6 +99,11 @@ func TestTransferMovesLeadershipOnce(t *testing.T) {
 	}
 	nodes[1].run("cluster", "transfer")
 	nodes = c.settledAfter(starts + 1)
+	for _, n := range nodes {
+		if strings.Contains(n.output(), "cluster leader lost") {
+			t.Errorf("%s has logged a transfer as the loss of the leader", n.name)
+		}
+	}
 
 	connected := nodes[0].connect()
 	nodes[1].run("rabbitmq-upgrade", "drain")
