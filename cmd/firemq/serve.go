@@ -39,6 +39,7 @@ FIREMQ_* variables, the configuration file, and RabbitMQ's variables and configu
 			if err != nil {
 				return err
 			}
+			c.ResetCommands() // the flags of the other commands would stay in memory
 			return serve(c.Context(), t, config, resolve)
 		},
 	}

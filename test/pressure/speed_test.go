@@ -5,6 +5,8 @@ package pressure
 import (
 	"testing"
 	"time"
+
+	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
 // These benchmarks run the scenario of the test with the same name and add its speed or
@@ -47,6 +49,20 @@ func BenchmarkStopUnderLoad(b *testing.B) {
 		stop, restart := stopUnderLoad(b)
 		reportDuration(b, "stop", stop, 5*time.Second) // below the shutdown timeout: every client responds
 		reportDuration(b, "restart", restart, 10*time.Second)
+	}
+}
+
+func BenchmarkIdleBroker(b *testing.B) {
+	const target = 8e6 // bytes of anonymous memory, with two cores
+	b.Setenv("GOMAXPROCS", "2")
+	for b.Loop() {
+		broker := brokertest.Start(b, brokertest.Options{Data: b.TempDir()})
+		time.Sleep(10 * time.Second) // the idle period is the subject
+		anonymous, _ := resident(broker.Pid())
+		b.ReportMetric(float64(anonymous)/1e6, "MB")
+		if anonymous == 0 || anonymous >= target {
+			b.Errorf("an idle broker has %d bytes of anonymous memory, want less than %.0f", anonymous, target)
+		}
 	}
 }
 
