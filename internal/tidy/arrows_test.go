@@ -31,7 +31,7 @@ var arrows = map[string][]string{
 	// RabbitMQ's command lines.
 	"cmd/firemq/internal/rabbitmqctl":   {"cmd/firemq/internal/console", "internal/cluster/status", "internal/jsonobject", "broker/auth", "internal/apiclient", "internal/listeners", "internal/misspelt", "internal/plugins", "mgmt/api", "server", "cmd/firemq/internal/nodefiles"},
 	"cmd/firemq/internal/rabbitmqadmin": {"cmd/firemq/internal/console", "internal/apiclient", "internal/pemfile", "internal/transport", "mgmt/api"},
-	"cmd/firemq/internal/messagefile":   {"frames/fmq1", "frames/table"},
+	"cmd/firemq/internal/messagefile":   {"frames/fmq1", "frames/table", "internal/misspelt"},
 	"cmd/firemq/internal/nodefiles":     {"server"},
 
 	"internal/adminsock":         {},

@@ -6,10 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/misspelt"
 )
 
 // maxExpiration is the broker's limit of ten years, in ms.
@@ -58,9 +60,24 @@ func explain(err error) error {
 		return fmt.Errorf("body_base64: %w; put plain text in body instead", err)
 	}
 	if name, ok := strings.CutPrefix(err.Error(), "json: unknown field "); ok {
-		return fmt.Errorf("unknown field %.60s; correct or remove it, and put your own data in body or headers", name)
+		return fmt.Errorf("unknown field %.60s; %s", name, fieldFix(strings.Trim(name, `"`)))
 	}
 	return err
+}
+
+// fieldFix advises on an unknown field. encoding/json does not say in which object it is.
+func fieldFix(name string) string {
+	switch {
+	case slices.Contains(propertyKeys, name):
+		return "move it into properties"
+	case slices.Contains(recordKeys, name):
+		return "move it out of properties"
+	}
+	name = name[:min(len(name), table.MaxName)] // bounds the work for a huge key
+	if meant, ok := misspelt.Meant(name, slices.Concat(recordKeys, propertyKeys)); ok {
+		return fmt.Sprintf("did you mean %q?", meant)
+	}
+	return "correct or remove it, and put your own data in body or headers"
 }
 
 // decodeBody also accepts JSON that is not in a string, as jq's fromjson leaves it.

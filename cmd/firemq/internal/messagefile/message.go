@@ -61,6 +61,18 @@ type properties struct {
 	ClusterID       text    `json:"cluster_id,omitempty"`
 }
 
+// The JSON keys of record and properties, for the correction of mistakes.
+var (
+	recordKeys = []string{
+		"body", "body_base64", "exchange", "routing_key", "redelivered", "offset", "properties",
+		"headers", "header_types", "transient",
+	}
+	propertyKeys = []string{
+		"content_type", "content_encoding", "correlation_id", "reply_to", "expiration", "message_id",
+		"timestamp", "type", "user_id", "app_id", "priority", "cluster_id",
+	}
+)
+
 // text is a name or property in which the bytes that are not UTF-8 are escaped, as in the FireMQ protocol.
 type text string
 

@@ -134,7 +134,12 @@ var mistakes = map[string]string{
 	`{"body":"","body_base64":""}`:  `line 2: a message needs exactly one`,
 	`{"body":null}`:                 `line 2: a message needs exactly one`,
 	`{"body_base64":"plain text"}`:  `line 2: body_base64: illegal base64`,
-	`{"body":"","routingkey":"k"}`:  `line 2: unknown field "routingkey"`,
+	`{"body":"","routingkey":"k"}`:  `line 2: unknown field "routingkey"; did you mean "routing_key"?`,
+	`{"body":"","customer":1}`:      `line 2: unknown field "customer"; correct or remove it`,
+	`{"body":"","priority":1}`:      `line 2: unknown field "priority"; move it into properties`,
+	`{"properties":{"headers":{}}}`: `line 2: unknown field "headers"; move it out of properties`,
+	`{“body”:"a"}`:                  `line 2: unexpected character '“' outside a string`,
+	"{\"body\":\u00a0\"a\"}":        `line 2: unexpected character '\u00a0' outside a string`,
 	strings.Repeat(`{"body":`, 2e3): `line 2: objects are nested`,
 
 	`{"body":"","properties":{"priority":256}}`:                          `line 2: properties.priority must be a number from 0 to 255`,
@@ -146,6 +151,18 @@ var mistakes = map[string]string{
 	`{"body":"","headers":{"n":[1]},"header_types":{"n":["int8",null]}}`: `line 2: header "n": the array has 1 items and 2 types`,
 	`{"body":"","headers":{"n":true},"header_types":{"n":"int8"}}`:       `line 2: header "n": the value does not have the type`,
 	`{"body":"","headers":{"n":1},"header_types":{"n":"int"}}`:           `line 2: header "n": unknown type "int"; use int8`,
+}
+
+func TestKeysMatchTheTypes(t *testing.T) {
+	for typ, keys := range map[reflect.Type][]string{reflect.TypeFor[record](): recordKeys, reflect.TypeFor[properties](): propertyKeys} {
+		var tags []string
+		for field := range typ.Fields() {
+			tags = append(tags, strings.TrimSuffix(field.Tag.Get("json"), ",omitempty"))
+		}
+		if !slices.Equal(keys, tags) {
+			t.Errorf("%s has the keys %q, but the list has %q", typ, tags, keys)
+		}
+	}
 }
 
 func TestErrorsNameTheirLine(t *testing.T) {

@@ -156,12 +156,23 @@ func (s *scanner) readObject() error {
 		case '}':
 			open = open[:len(open)-1]
 		}
+		if c >= utf8.RuneSelf {
+			return s.refuseCharacter()
+		}
 		if previous == ',' && (c == '}' || c == ']') { // left by the removal of the last item
 			s.object[bytes.LastIndexByte(s.object, ',')] = ' '
 		}
 		previous = c
 	}
 	return nil
+}
+
+// refuseCharacter reports the character that begins with the last byte read. Word processors insert
+// typographic quotes and no-break spaces, of which encoding/json would name only the first byte.
+func (s *scanner) refuseCharacter() error {
+	s.in.UnreadByte() // cannot fail after ReadByte
+	c, _, _ := s.in.ReadRune()
+	return fmt.Errorf(`unexpected character %q outside a string; use straight quotes (") and plain spaces`, c)
 }
 
 // readString reads the rest of a string, and returns the text between its quotes.
