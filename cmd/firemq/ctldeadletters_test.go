@@ -32,6 +32,8 @@ func TestDeadLettersByCause(t *testing.T) {
 	s.want(1, "dead-letters absent", "queue absent not found")
 	s.want(0, "search q --source-queue b", "from-b")
 	s.want(0, "delete-messages q --reason expired", "no matching")
+	s.want(2, "replay q --reason expird", `unknown --reason "expird"`)
+	s.want(0, "search q --reason ^max --regex", "from-b")
 	s.want(0, "delete-messages q --source-queue=", "no matching")
 	s.want(1, "delete-messages q --source-queue= --regex", "source_queue is empty")
 	s.want(1, "replay q --source-queue b", "1 left", "no queue 'b'")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -36,7 +37,7 @@ func (p *pick) flags(c *cobra.Command) {
 	f.Var(&p.olderThan, "older-than", "minimum time in the queue, in seconds or such as 500ms, 12m, 48h or 7d")
 	f.Var(&p.newerThan, "newer-than", "maximum time in the queue")
 	f.BoolVar(&p.regex, "regex", false, "treat the key, body, source queue, reason and values as regular expressions (RE2)")
-	c.PreRunE = func(*cobra.Command, []string) error { return p.refuseRepeats() }
+	c.PreRunE = func(*cobra.Command, []string) error { return cmp.Or(p.refuseRepeats(), p.checkReason()) }
 	for _, name := range []string{"body", "key", "exchange", "source-queue", "reason", "older-than", "newer-than"} {
 		flag := f.Lookup(name)
 		flag.Value = &notedValue{Value: flag.Value, name: "--" + name, uses: &p.uses}
@@ -89,6 +90,16 @@ func (p *pick) refuseRepeats() error {
 		}
 	}
 	return nil
+}
+
+// checkReason refuses a misspelt reason, which would look like an empty group. A publisher can write
+// any other reason into x-death, and --regex selects that.
+func (p *pick) checkReason() error {
+	known := []string{"rejected", "expired", "maxlen", "delivery_limit"}
+	if p.reason == "" || p.regex || slices.Contains(known, p.reason) {
+		return nil
+	}
+	return usagef("unknown --reason %q: use one of %s, or add --regex", p.reason, strings.Join(known, ", "))
 }
 
 // object is the filter as a body of a request has it, empty for none.

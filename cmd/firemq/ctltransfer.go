@@ -80,7 +80,7 @@ func (v *transfer) run(args []string) error {
 		return err
 	default:
 		total.Reason = err.Error()
-		err = fmt.Errorf("%w; %s before", err, v.progress(&total))
+		err = fmt.Errorf("%w; %s before that", err, v.progress(&total))
 	}
 	switch {
 	case v.asJSON:
@@ -206,7 +206,8 @@ func (v *transfer) warnOfMissing(r *api.Transferred) {
 	wanted := len(slices.Compact(slices.Sorted(slices.Values(v.sequences))))
 	missing := wanted - r.Done - r.Failed
 	if missing > 0 && !r.More {
-		fmt.Fprintf(v.t.err, "warning: %d of %s matched no ready message\n", missing, count(wanted, "sequence number"))
+		fmt.Fprintf(v.t.err, "warning: %d of %s matched no ready message; firemq ctl unacked lists the messages that consumers hold\n",
+			missing, count(wanted, "sequence number"))
 	}
 }
 
@@ -216,7 +217,7 @@ func (v *transfer) failure(r *api.Transferred) error {
 	case r.Failed > 0:
 		return fmt.Errorf("%s, %d left: %s", v.progress(r), r.Failed, printable(r.Reason))
 	case r.Reason != "":
-		return fmt.Errorf("%s; %s before", printable(r.Reason), v.progress(r))
+		return fmt.Errorf("%s; %s before that", printable(r.Reason), v.progress(r))
 	}
 	return nil
 }
