@@ -18,7 +18,7 @@ const (
 	waits    = `(1 message is waiting|\d+ messages are waiting), the oldest for (1 second|\d+ (seconds|minutes|hours|days))\.`
 	makeRoom = "Free or add disk space, or consume or purge long queues."
 	unbound  = "Bind a queue to the exchange, or declare the queue that the routing key names."
-	holder   = "Check the client, and list its messages with \"firemq ctl unacked\". Closing its connection with \"firemq ctl close-connection\" requeues them."
+	holder   = "Check the client, and list its messages with \"firemq ctl unacked NAME\". Closing its connection with \"firemq ctl close-connection CONNECTION\" requeues them."
 	slowDisk = "Check the journal and disk metrics. Use a faster disk, or publish fewer, larger messages."
 
 	refusedBy      = `Cannot connect to the destination 127\.0\.0\.1:\d+: connection refused\.`
@@ -118,7 +118,7 @@ var findings = map[string]words{
 	"dead-letters-unroutable": {api.Warning, "queue", `Messages dead-lettered from this queue are lost\.`,
 		`Nothing is bound to its dead-letter exchange '(amq\.fanout)?', or the queue named by its dead-letter routing key does not exist\.`, unbound},
 	"message-unreadable": {api.Critical, "queue", `The queue cannot read its next message from disk\..+`, `Reading the message with sequence number 1 failed: .+`,
-		"Check the disk, file permissions and the open-file limit. To discard the message, use \"firemq ctl delete-messages --sequence\"."},
+		"Check the disk, file permissions and the open-file limit. To discard the message, use \"firemq ctl delete-messages --sequence 1 NAME\"."},
 	"message-too-large": {api.Warning, "queue", `A message is too large for a consumer\.`,
 		`The message with sequence number 1 needs 200 bytes, and the frame_max of .+ is 100\. The last attempt was .+ ago\.`,
 		`Raise the client's size limit. To set the message aside, run "firemq ctl declare-queue too-large", "firemq ctl pause-queue 'a b'", ` +
@@ -137,13 +137,15 @@ var findings = map[string]words{
 		waits + ` It grew by \d+ in (1 second|\d+ (seconds|minutes))\.`,
 		"Start the consumer, or check why it disconnected. If the messages are not needed, remove the queue's bindings or set a length limit or TTL."},
 	"messages-without-consumer": {api.Note, "queue", `The queue has messages and no consumer\.`, waits,
-		"Start a consumer, or inspect the messages with \"firemq ctl browse\" and purge the queue if they are not needed."},
+		"Start a consumer, or inspect the messages with \"firemq ctl browse NAME\" and purge the queue if they are not needed."},
+	"messages-without-consumer dead letters": {api.Note, "queue", `The queue holds dead letters\.`, waits,
+		`Group them by cause with "firemq ctl dead-letters NAME". Replay a group after you have fixed its cause.`},
 	"consumers-too-slow": {api.Warning, "queue", `The queue is growing because its consumers are slower than its publishers\.`,
 		waits + ` In (1 second|\d+ (seconds|minutes)), \d+ messages were published and \d+ delivered\.`,
 		"Add consumers or speed up processing. Raise the prefetch count if network latency limits the consumers."},
 	"consumers-do-not-read": {api.Warning, "queue", `Consumers are not receiving the queue's messages\.`,
 		waits + ` (1 consumer does not read|\d+ consumers do not read|The single active consumer '.+' does not read) from the socket, or granted no credit\.`,
-		"Check whether the client is hung. Close its connection with \"firemq ctl close-connection\" to requeue its unacknowledged messages."},
+		`Find the client with "firemq ctl list consumers", and check whether it is hung. Closing its connection requeues its unacknowledged messages.`},
 	"consumer-stuck": {api.Warning, "queue", `A consumer at its prefetch limit has not acknowledged for .+, and (1 message is waiting|\d+ messages are waiting)\.`,
 		`Consumer '.+', user guest, channel \d+ of connection .+ -> .+, has (1 message|\d+ messages) unacknowledged; the oldest was delivered .+ ago \(delivery tag \d+\)\.( It consumes exclusively\.| It is the single active consumer; (1 other consumer waits|\d+ other consumers wait) to take over\.)?`, holder},
 	"consumer-without-prefetch": {api.Warning, "queue", `A consumer without a prefetch limit has left a message unacknowledged for .+\.`,
@@ -154,11 +156,13 @@ var findings = map[string]words{
 	"redelivered-without-end": {api.Warning, "queue", `Messages are redelivered repeatedly, and none leaves the queue\.`,
 		`The message with sequence number 1 has been requeued 26 times\. Consumers return it, or disconnect before acknowledging\.`,
 		`Check the consumers for errors. Set delivery-limit and a dead-letter exchange in a policy. ` +
-			`To discard the message instead, pause the queue, run "firemq ctl delete-messages --sequence 1 q", and resume it.`},
+			`To discard the message instead, run "firemq ctl pause-queue q", and wait until "firemq ctl unacked q" omits the message. ` +
+			`Then run "firemq ctl delete-messages --sequence 1 q" and "firemq ctl resume-queue q".`},
 	"kafka-group-lagging": {api.Warning, "group", `A Kafka consumer group is 15006 records behind\.`,
 		`The largest lag is 15003, in partition 1 of topic 'orders', which has the consumer 'worker' on 127\.0\.0\.1\.`,
 		"If the lag does not shrink, check whether that consumer is hung or fails to commit, or add consumers."},
-	"kafka-group-lagging 2": {api.Warning, "group", `.+`, `.+, which has no consumer\.`, "Start the group's consumers, or delete the group if it is unused."},
+	"kafka-group-lagging 2": {api.Warning, "group", `.+`, `.+, which has no consumer\.`,
+		`Start the group's consumers. If the group is unused, run "firemq ctl delete-kafka-group NAME".`},
 	"alternate-exchange-missing": {api.Warning, "exchange", `Unroutable messages published to this exchange are lost\.`,
 		`Its alternate exchange 'other' does not exist\.`, "Declare that exchange and bind a queue to it, or correct the exchange's argument or policy."},
 	"nothing-routed": {api.Note, "exchange", `No message published to this exchange reaches a queue\.`,
@@ -272,7 +276,7 @@ var findings = map[string]words{
 	"cluster-disk-alarm 2": {api.Critical, "node", `The node is low on disk space\. .+`, `It lacks the space for the data that it has yet to copy\.`,
 		"Free or add disk space on that node, or consume or purge long queues."},
 	"policy-without-effect": {api.Note, "policy", `The policy has no effect\.`,
-		`No queue or exchange matches its pattern \^nothing\$, or higher-priority policies override it\.`,
+		`No queue or exchange matches its pattern \^nothing\$, or each match has another policy\. Only one policy applies\.`,
 		"Correct the pattern, \"apply-to\" or priority, or delete the policy. Ignore this finding if matching objects will be declared later."},
 	"connection-in-flow": {api.Warning, "connection", `A publisher has been throttled for (1 second|\d+ seconds)\.`,
 		`The journal write buffer is full because the disk cannot keep up with publishers\.`, slowDisk},
@@ -293,6 +297,10 @@ func CheckFinding(t testing.TB, r api.Report, key, name string) {
 	}
 	f := r.Findings[i]
 	f.Action = regexp.MustCompile(`set-aside [0-9a-f]{16}`).ReplaceAllString(f.Action, "set-aside ID")
+	w.action = strings.ReplaceAll(w.action, " NAME", " "+shellWord(name))
+	if connection := regexp.MustCompile(`of connection (.+?)( \('.*'\))?, has`).FindStringSubmatch(f.Cause); connection != nil {
+		w.action = strings.ReplaceAll(w.action, "CONNECTION", shellWord(connection[1]))
+	}
 	for _, c := range [][2]string{{f.Severity, w.severity}, {f.Kind, w.kind}, {f.Summary, w.summary}, {f.Cause, w.cause}, {f.Action, regexp.QuoteMeta(w.action)}} {
 		if !regexp.MustCompile(`^(` + c[1] + `)$`).MatchString(c[0]) {
 			t.Errorf("%s of %s: %q, want %s", code, name, c[0], c[1])

@@ -297,7 +297,8 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 		d.offlineBacklog(&session, v, found)
 		return
 	}
-	oldest := q.Head().Oldest
+	head := q.Head()
+	oldest := head.Oldest
 	waited := d.since(oldest)
 	if oldest != 0 && waited < d.patience {
 		return
@@ -312,13 +313,17 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 	case abandonedLinkQueue(v):
 		found(api.Warning, "link-queue-without-consumer", "The queue collects messages for a federation link that is not connected.", waits,
 			"Check the link on the downstream that the queue's name shows. If that link was removed or has another upstream, delete the queue.")
+	case head.Origin != broker.OriginPublished && !stats.AwaitsConsumers(&v.QueueCounts, head):
+		found(api.Note, "messages-without-consumer", "The queue holds dead letters.", waits,
+			fmt.Sprintf(`Group them by cause with "%s". Replay a group after you have fixed its cause.`, ctlCommand("dead-letters", v.VHost, v.Name)))
 	case v.QueueCounts.Consumers == 0 && growing:
 		found(api.Warning, "queue-without-consumer", "The queue is growing and has no consumer.",
 			fmt.Sprintf("%s It grew by %d in %s.", waits, by.Grown, lasted(window)),
 			"Start the consumer, or check why it disconnected. If the messages are not needed, remove the queue's bindings or set a length limit or TTL.")
 	case v.QueueCounts.Consumers == 0:
 		found(api.Note, "messages-without-consumer", "The queue has messages and no consumer.", waits,
-			"Start a consumer, or inspect the messages with \"firemq ctl browse\" and purge the queue if they are not needed.")
+			fmt.Sprintf(`Start a consumer, or inspect the messages with "%s" and purge the queue if they are not needed.`,
+				ctlCommand("browse", v.VHost, v.Name)))
 	case by.Delivered > 0 && growing && progress.Idle <= window:
 		found(api.Warning, "consumers-too-slow", "The queue is growing because its consumers are slower than its publishers.",
 			fmt.Sprintf("%s In %s, %d messages were published and %d delivered.", waits, lasted(window), by.Published, by.Delivered),
@@ -335,7 +340,8 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 		}
 		found(api.Warning, "consumers-do-not-read", "Consumers are not receiving the queue's messages.",
 			fmt.Sprintf("%s %s from the socket, or granted no credit.", waits, who),
-			"Check whether the client is hung. Close its connection with \"firemq ctl close-connection\" to requeue its unacknowledged messages.")
+			fmt.Sprintf(`Find the client with "%s", and check whether it is hung. Closing its connection requeues its unacknowledged messages.`,
+				ctlCommand("list consumers", v.VHost)))
 	}
 }
 
@@ -357,7 +363,7 @@ func (d *doctor) policies(vhosts []string, applied map[*policy.Policy]bool) {
 		d.find(api.Finding{
 			Severity: api.Note, Code: "policy-without-effect", Kind: kind, VHost: p.VHost, Name: p.Name,
 			Summary: "The policy has no effect.",
-			Cause:   fmt.Sprintf("No queue or exchange matches its pattern %s, or higher-priority policies override it.", p.Pattern),
+			Cause:   fmt.Sprintf("No queue or exchange matches its pattern %s, or each match has another policy. Only one policy applies.", p.Pattern),
 			Action:  "Correct the pattern, \"apply-to\" or priority, or delete the policy. Ignore this finding if matching objects will be declared later.",
 		})
 	}
@@ -383,7 +389,8 @@ func (d *doctor) consumers(vhosts []string) {
 			Kind: "queue", VHost: h.VHost, Name: h.Queue,
 			Cause: fmt.Sprintf("%s, user %s, channel %d of connection %s, has %s unacknowledged; the oldest was delivered %s ago (delivery tag %d).",
 				capital(who), h.User, h.Channel, connectionName(h.Connection), count(h.Unacked, "message", "messages"), lasted(held), h.Tag),
-			Action: "Check the client, and list its messages with \"firemq ctl unacked\". Closing its connection with \"firemq ctl close-connection\" requeues them.",
+			Action: fmt.Sprintf(`Check the client, and list its messages with "%s". Closing its connection with "%s" requeues them.`,
+				ctlCommand("unacked", h.VHost, h.Queue), ctlCommand("close-connection", "/", h.Connection.Name)),
 		}
 		if !d.sees(h.User) {
 			f.Cause = fmt.Sprintf("Another user's client has %s unacknowledged; the oldest was delivered %s ago.",

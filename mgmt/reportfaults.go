@@ -13,7 +13,8 @@ func reportQueueFaults(f broker.Faults, v *broker.QueueView, found func(severity
 	if f.ReadError != nil {
 		found(api.Critical, "message-unreadable", "The queue cannot read its next message from disk. Deliveries are paused.",
 			fmt.Sprintf("Reading the message with sequence number %d failed: %v. The message stays queued and the read is retried.", f.ReadSeq, f.ReadError),
-			"Check the disk, file permissions and the open-file limit. To discard the message, use \"firemq ctl delete-messages --sequence\".")
+			fmt.Sprintf(`Check the disk, file permissions and the open-file limit. To discard the message, use "%s".`,
+				ctlCommand(fmt.Sprint("delete-messages --sequence ", f.ReadSeq), v.VHost, v.Name)))
 	}
 	if f.Corrupt > 0 && v.Stream != nil {
 		found(api.Critical, "messages-corrupt", "The stream lost messages to disk corruption.",

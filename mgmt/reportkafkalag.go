@@ -48,7 +48,8 @@ func (d *doctor) groupLag(g api.KafkaGroup) {
 	if overdue == 0 {
 		return
 	}
-	owner, action := "no consumer", "Start the group's consumers, or delete the group if it is unused."
+	owner := "no consumer"
+	action := fmt.Sprintf(`Start the group's consumers. If the group is unused, run "%s".`, ctlCommand("delete-kafka-group", g.VHost, g.Name))
 	if worst.Owner != nil {
 		owner = fmt.Sprintf("the consumer '%s' on %s", worst.Owner.ClientID, worst.Owner.Host)
 		action = "If the lag does not shrink, check whether that consumer is hung or fails to commit, or add consumers."

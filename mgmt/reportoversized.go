@@ -47,9 +47,9 @@ func (d *doctor) oversized(q *broker.Queue, v *broker.QueueView) (blocks bool) {
 	default:
 		// Without the pause, a client that reconnects holds the message most of the time.
 		const parking = "too-large"
-		f.Action += fmt.Sprintf(`. To set the message aside, run "%s", "%s", "%s %s" and "%s".`,
+		f.Action += fmt.Sprintf(`. To set the message aside, run "%s", "%s", "%s" and "%s".`,
 			ctlCommand("declare-queue", v.VHost, parking), ctlCommand("pause-queue", v.VHost, v.Name),
-			ctlCommand(fmt.Sprint("move --sequence ", o.Seq), v.VHost, v.Name), parking, ctlCommand("resume-queue", v.VHost, v.Name))
+			ctlCommand(fmt.Sprint("move --sequence ", o.Seq), v.VHost, v.Name, parking), ctlCommand("resume-queue", v.VHost, v.Name))
 	}
 	d.find(f)
 	return !o.Skipped && o.Limit != ""

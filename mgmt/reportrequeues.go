@@ -27,9 +27,19 @@ func (d *doctor) requeues(v *broker.QueueView, p broker.Progress, by stats.Chang
 		Severity: api.Warning, Code: "redelivered-without-end", Kind: "queue", VHost: v.VHost, Name: v.Name, Summary: summary,
 		Cause: fmt.Sprintf("The message with sequence number %d has been requeued %s. Consumers return it, or disconnect before acknowledging.",
 			p.Seq, count(int(p.Requeues), "time", "times")),
-		Action: fmt.Sprintf(`Check the consumers for errors. Set delivery-limit and a dead-letter exchange in a policy. `+
-			`To discard the message instead, pause the queue, run "%s", and resume it.`,
-			ctlCommand(fmt.Sprint("delete-messages --sequence ", p.Seq), v.VHost, v.Name)),
+		Action: poisonFix(v, p.Seq),
 	})
 	return blocks
+}
+
+func poisonFix(v *broker.QueueView, seq uint64) string {
+	policy := "a policy"
+	if v.User != nil { // a second policy would have no effect, or replace this one
+		policy = fmt.Sprintf("the queue's policy '%s'", v.User.Name)
+	}
+	// A consumer holds the message most of the time, and only a ready message can be deleted.
+	return fmt.Sprintf(`Check the consumers for errors. Set delivery-limit and a dead-letter exchange in %s. `+
+		`To discard the message instead, run "%s", and wait until "%s" omits the message. Then run "%s" and "%s".`,
+		policy, ctlCommand("pause-queue", v.VHost, v.Name), ctlCommand("unacked", v.VHost, v.Name),
+		ctlCommand(fmt.Sprint("delete-messages --sequence ", seq), v.VHost, v.Name), ctlCommand("resume-queue", v.VHost, v.Name))
 }

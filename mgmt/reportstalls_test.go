@@ -8,10 +8,19 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt/internal/metrics"
 )
+
+func TestPoisonFixNamesThePolicyThatApplies(t *testing.T) {
+	var v broker.QueueView
+	v.User = &policy.Policy{Name: "cap"}
+	if fix := poisonFix(&v, 1); !strings.Contains(fix, "in the queue's policy 'cap'.") {
+		t.Error(fix)
+	}
+}
 
 // TestStallsOverTime runs one consumer for four minutes, while a publisher adds a message per second.
 func TestStallsOverTime(t *testing.T) {

@@ -25,12 +25,14 @@ function advice(f, page, user) {
   const messages = ["the Messages tab", `${page}?tab=messages`], connections = ["the Connections page", link("connections")];
   const pages = {
     memory: page && ["the node page", page], browse: messages, unacked: messages, "list connections": connections,
-    "close-connection": connections, "list bindings": ["the Bindings tab", `${page}?tab=bindings`],
+    "dead-letters": messages, "list consumers": ["the queue's page", page], "close-connection": connections,
+    "list bindings": ["the Bindings tab", `${page}?tab=bindings`],
     "delete-messages --sequence": messages, import: user.admin && ["the Definitions page", link("admin", "definitions")],
   };
   const anchor = ([text, href]) => h("a", { href }, text);
   const text = f.action.split(/((?:Run|with|use) "firemq ctl [^"]+")/).map((part, i) => {
-    const target = i % 2 === 1 && pages[/ctl (.+)"/.exec(part)[1]];
+    const command = i % 2 === 1 && `${/ctl (.+)"/s.exec(part)[1]} `;
+    const target = command && pages[Object.keys(pages).find((verb) => command.startsWith(`${verb} `))];
     return target ? [{ Run: "Open ", with: "on ", use: "use " }[part.split(" ")[0]], anchor(target)] : part;
   });
   return [text, [

@@ -223,6 +223,18 @@ test("refreshing can be paused and slowed", async (t) => {
   assert.ok(await requestsIn(300_000) > 0);
 });
 
+test("a finding's commands become links, whatever their arguments", async (t) => {
+  const page = await open(t);
+  const finding = {
+    severity: "warning", code: "consumer-stuck", kind: "queue", vhost: "/", name: "orders", summary: "A consumer is stuck.", cause: "",
+    action: `List them with "firemq ctl unacked orders". Close it with "firemq ctl close-connection 'a -> b'".`,
+  };
+  await page.route("**/api/health/report", (route) => route.fulfill({ json: { status: "warning", findings: [finding] } }));
+  await page.getByRole("link", { name: /^Health/ }).click();
+  await see(page, "List them on the Messages tab. Close it on the Connections page.");
+  assert.match(await link(page, "the Messages tab").getAttribute("href"), /orders\?tab=messages$/);
+});
+
 test("findings appear in the navigation and the overview, and link to the node page", async (t) => {
   const { node } = (await api("GET", "/overview")).value;
   await api("PUT", `/nodes/${node}/limits`, { memory_alarm: true });
