@@ -6,8 +6,21 @@ LIMIT        = 1.5
 
 .PHONY: bench bench-mixed bench-compare bench-growth bench-storm bench-federation scale bench-gate bench-allocs profile
 .PHONY: bench-backlog bench-bucket bench-compression bench-tiered pressure cluster-scale
+.PHONY: bench-all bench-serial bench-disk bench-actions bench-large-bucket
 
-bench-mixed bench-compare bench-backlog: export FIREMQ_RABBITMQ_DIR := $(CURDIR)/.cache/rabbitmq-4.3
+bench-mixed bench-compare bench-backlog bench-federation bench-storm: export FIREMQ_RABBITMQ_DIR := $(CURDIR)/.cache/rabbitmq-4.3
+
+# The runs behind BENCHMARKS.md. The last four rewrite their tables, and the others only print figures.
+PARTS = federation c ruby compression serial disk actions bucket large-bucket tiered storm growth compare backlog mixed
+
+## Benchmark: All of BENCHMARKS.md in one run, or some PARTS; saves each output in .cache/bench (needs root)
+bench-all:
+	@mkdir -p .cache/bench; failed=; \
+	for part in $(PARTS); do \
+		echo "=== $$part (at $$(date +%T))"; \
+		$(MAKE) bench-$$part >.cache/bench/$$part.log 2>&1 || failed="$$failed $$part"; \
+	done; \
+	test -z "$$failed" || { echo "these parts failed:$$failed; see their logs in .cache/bench"; exit 1; }
 
 ## Benchmark: All package benchmarks
 bench:
@@ -29,8 +42,21 @@ bench-backlog: oracle-next-deps
 bench-growth:
 	bench/run.sh growth -publish
 
+## Benchmark: The share of the CPU time that only one goroutine can do at a time
+bench-serial:
+	bench/run.sh serial
+
+## Benchmark: The share of a disk that messages can fill, and the start time of a regrouped queue (needs root)
+bench-disk: test-binary
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./crash -run='^$$' -bench=FillDisk -benchtime=1x
+	go test ./broker -run='^$$' -bench=AfterRegroup -benchtime=8x
+
+## Benchmark: Previews, purges and moves of a million messages
+bench-actions: test-binary
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./scale -run='^$$' -bench=Actions -benchtime=1x
+
 ## Benchmark: Thousands of clients that connect at once, and the pause at a change of the leader
-bench-storm: rabbitmq test-binary
+bench-storm: oracle-next-deps test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test -C test ./cluster -run='^$$' -bench=StormTLS -benchtime=1x -timeout=30m
 	FIREMQ_BIN=$(TEST_BIN) go test -C test ./cluster -run='^$$' -bench=StormCluster -benchtime=1x -exec='taskset -c 0'
 	FIREMQ_BIN=$(TEST_BIN) go test -C test ./cluster -run='^$$' -bench=Handover -benchtime=1x
@@ -40,13 +66,17 @@ BACKLOG_MIB = 256
 bench-bucket: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test -C test ./bucket -run='^$$' -bench='Busy|Idle' -benchtime=1x -timeout=30m -backlog=$(BACKLOG_MIB)
 
+## Benchmark: The same with ten times the backlog (needs 6 GiB of memory)
+bench-large-bucket:
+	$(MAKE) bench-bucket BACKLOG_MIB=2560
+
 ## Benchmark: Replays of an offloaded stream on a simulated store, and a start with 250,000 offloaded segments
 bench-tiered: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test -C test ./bucket -run='^$$' -bench=Tiered -benchtime=1x -timeout=30m
 
 FEDERATION_ROUNDS = 5
 ## Benchmark: The rate of links relative to RabbitMQ's, and the memory of 1,000 links
-bench-federation: rabbitmq test-binary
+bench-federation: oracle-next-deps test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test -C test ./federationbench -run='^$$' -bench=Rate -benchtime=$(FEDERATION_ROUNDS)x
 	FIREMQ_BIN=$(TEST_BIN) go test -C test ./federationbench -run='^$$' -bench=Memory -benchtime=1x
 
