@@ -136,9 +136,13 @@ func (s step) runBatch(root string, tests []test, w io.Writer) *tally {
 		dirs = append(dirs, t.inModule())
 	}
 	dirs = slices.Compact(dirs)
+	timeout := "-timeout=20m"
+	if s.race && !s.short {
+		timeout = "-timeout=40m" // package broker takes 17 minutes on two slow cores
+	}
 	// Go's result cache does not track the broker binary, hence -count=1. "make lint" runs vet.
 	flags := []string{
-		"-json", "-count=1", "-vet=off", "-timeout=20m", "-p=1", "-exec=env -u GOGC",
+		"-json", "-count=1", "-vet=off", timeout, "-p=1", "-exec=env -u GOGC",
 		fmt.Sprint("-short=", s.short), fmt.Sprint("-parallel=", s.parallel), "-run=^(" + strings.Join(names, "|") + ")$",
 	}
 	cmd := s.command(filepath.Join(root, tests[0].module), "test", append(flags, dirs...)...)
