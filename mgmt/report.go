@@ -309,11 +309,14 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 		old = "for " + lasted(waited)
 	}
 	waits := fmt.Sprintf("%s, the oldest %s.", count(v.Ready, "message is waiting", "messages are waiting"), old)
+	// A dead-letter queue needs no consumer, unless it has had one since the broker started.
+	counts := &v.QueueCounts
+	neverConsumed := counts.Consumers == 0 && counts.Stats.Deliver+counts.Stats.DeliverNoAck == 0
 	switch {
 	case abandonedLinkQueue(v):
 		found(api.Warning, "link-queue-without-consumer", "The queue collects messages for a federation link that is not connected.", waits,
 			"Check the link on the downstream that the queue's name shows. If that link was removed or has another upstream, delete the queue.")
-	case head.Origin != broker.OriginPublished && !stats.AwaitsConsumers(&v.QueueCounts, head):
+	case head.Origin != broker.OriginPublished && neverConsumed:
 		found(api.Note, "messages-without-consumer", "The queue holds dead letters.", waits,
 			fmt.Sprintf(`Group them by cause with "%s". Replay a group after you have fixed its cause.`, ctlCommand("dead-letters", v.VHost, v.Name)))
 	case v.QueueCounts.Consumers == 0 && growing:

@@ -56,6 +56,10 @@ func TestStallsOfQueuesWithoutConsumers(t *testing.T) {
 	c.finding("messages-without-consumer", "abandoned")
 	c.finding("messages-without-consumer dead letters", "overflowed")
 	c.finding("messages-without-consumer dead letters", "expired")
+	ch = dial(t, c)
+	<-must.Get(ch.Consume("overflowed", "", false, false, false, false, nil))(t)
+	must.Succeed(t, ch.Close())
+	c.finding("messages-without-consumer", "overflowed") // its consumer has left
 
 	for range 10 {
 		c.want(200, "POST", "/queues/%2F/abandoned/get", object{"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"})
