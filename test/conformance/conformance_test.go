@@ -140,11 +140,16 @@ func TestInteropGoThroughFollower(t *testing.T) {
 func TestGo(t *testing.T) {
 	t.Parallel()
 	_, driver := build(t)
-	// The scenarios mostly wait, so two runners take half the time.
+	overAllTransports(t, func(t *testing.T, transports string) { suite(t, driver, transports) })
+}
+
+// overAllTransports calls run twice in parallel. The scenarios mostly wait, so two runners take
+// half the time.
+func overAllTransports(t *testing.T, run func(t *testing.T, transports string)) {
 	for name, transports := range map[string]string{"TCP": "fire,fires", "WebSocket": "ws,wss"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			suite(t, driver, transports)
+			run(t, transports)
 		})
 	}
 }

@@ -36,7 +36,8 @@ func nodeTests(t *testing.T, node, file string, args ...string) {
 
 func TestTypeScript(t *testing.T) {
 	t.Parallel()
-	suiteWithoutZstd(t, typeScript(t, "node.js"), "fire,fires,ws,wss")
+	driver := typeScript(t, "node.js")
+	overAllTransports(t, func(t *testing.T, transports string) { suiteWithoutZstd(t, driver, transports) })
 }
 
 func TestTypeScriptWithBroker(t *testing.T) {
