@@ -83,6 +83,7 @@ var rules = []rule{
 	{"clients", "test/stream", "InteropJavaClient"},
 	{"clients", "test/kafka", "InteropClients"},
 
+	{"more-sdks", "test/conformance", "TypeScriptInChromium"},
 	{"sdks", "test/compat", "Python* TypeScript* Documents"},
 	{"sdks", "test/conformance", "Go InteropPython TypeScript* BrokenDrivers Usage"},
 	{"more-sdks", "test/compat", "Rust* Package* *Example*"},
@@ -144,7 +145,8 @@ func isSeeded(t test) bool { return t.job == "test" && t.seeded }
 
 // longUnderRace matches the simulations that the race detector slows down most. They run with it
 // in the job more-race.
-var longUnderRace = regexp.MustCompile(`^Test(Simulation|CrashAtEvery|NoFlippedBit|DiskBudgetHolds)`)
+var longUnderRace = regexp.MustCompile(
+	`^Test(Simulation|ConsumerProtocolSimulation|CrashAtEvery|NoFlippedBit|EveryDamageIsDetected|DiskBudgetHolds)`)
 
 func isCore(t test) bool {
 	return t.job == "test" && !longUnderRace.MatchString(t.name) && slices.ContainsFunc(corePackages, func(dir string) bool {
