@@ -10,8 +10,8 @@ LIMIT        = 1.5
 
 bench-mixed bench-compare bench-backlog bench-federation bench-storm: export FIREMQ_RABBITMQ_DIR := $(CURDIR)/.cache/rabbitmq-4.3
 
-# The runs behind BENCHMARKS.md. The last four rewrite their tables, and the others only print figures.
-PARTS = federation c ruby compression serial disk actions bucket large-bucket tiered storm growth compare backlog mixed
+# The runs behind BENCHMARKS.md. The first four rewrite their tables, and the others only print figures.
+PARTS = compare mixed backlog growth storm tiered bucket compression federation actions serial
 
 ## Benchmark: All of BENCHMARKS.md in one run, or some PARTS; saves each output in .cache/bench (needs root)
 bench-all:

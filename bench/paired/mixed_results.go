@@ -128,15 +128,19 @@ func (r mixedResults) table() string {
 	} {
 		row := []string{f.title}
 		for _, b := range r.brokers() {
-			cell := "none"
-			if v := f.value(r.only(b, f.samples)); v > 0 {
-				cell = number(v, 2)
-			}
-			row = append(row, cell)
+			row = append(row, numberOrNone(f.value(r.only(b, f.samples))))
 		}
 		rows = append(rows, row)
 	}
 	return markdown(rows)
+}
+
+// numberOrNone formats a figure of the mixed load, which is 0 if no step has met its limit.
+func numberOrNone(v float64) string {
+	if v > 0 {
+		return number(v, 2)
+	}
+	return "none"
 }
 
 // plot returns an SVG image with a chart for each of four gauges.

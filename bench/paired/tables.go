@@ -167,7 +167,7 @@ func (r results) headline() string {
 
 // volumeHeadline has the README's rates on the simulated volume.
 func volumeHeadline(mixed mixedResults, backlogs backlogResults) string {
-	sustained := func(broker string) string { return number(mixed.only(broker, stepPhase).sustained(100), 2) }
+	sustained := func(broker string) string { return numberOrNone(mixed.only(broker, stepPhase).sustained(100)) }
 	backlogRow := func(title, name string) []string {
 		row := []string{title, "", "", ""}
 		for _, s := range backlogs {
