@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"bytes"
 	"encoding/binary"
 
 	"github.com/cespare/xxhash/v2"
@@ -107,6 +108,21 @@ func parseHead(b []byte, off int64, epoch uint64, pos Position) (h head, ok bool
 		return head{}, false
 	}
 	return h, true
+}
+
+// nextPossibleHead returns the next aligned offset after off whose length field is not zero, or an
+// offset without room for a head. It skips the unused part of a segment a page at a time. The
+// caller ensures that b has room for a head at off.
+func nextPossibleHead(b []byte, off int64) int64 {
+	const lengthAt, page = 8, 4096
+	field := b[off+alignment+lengthAt:]
+	for bytes.HasPrefix(field, zeros[:page]) {
+		field = field[page:]
+	}
+	for len(field) >= alignment && order.Uint64(field) == 0 {
+		field = field[alignment:]
+	}
+	return int64(len(b)-len(field)) - lengthAt
 }
 
 // wellFormed reports whether the kind is known and the counts fit the length. A record that is

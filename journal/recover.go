@@ -709,7 +709,7 @@ func (sc *scan) read(epoch uint64, base Position) {
 			sc.broken += room
 			off += room
 		} else {
-			off += alignment
+			off = nextPossibleHead(b, off)
 		}
 	}
 	if broken < 0 {
