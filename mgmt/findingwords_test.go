@@ -25,7 +25,7 @@ const (
 	refusedMessage = `The destination has repeatedly refused a message of 1 byte\.`
 	unblockLink    = "If the destination is only full or lacks a binding, correct that, and the link continues. "
 	boundBacklog   = "Reconnect the client. To bound such backlogs, set max-length or message-ttl in a policy for ^mqtt-, or lower mqtt.max_session_expiry."
-	setUpstream    = `Create the upstream with "firemq ctl set-upstream", or correct the policy or its upstream set.`
+	setUpstream    = `Create the upstream with "firemq ctl set-upstream east DEFINITION", or correct the policy or its upstream set.`
 	renew          = "Replace the certificate and key files. Listeners, shovels and federation links load them automatically. An authentication backend needs a restart."
 )
 
@@ -54,7 +54,7 @@ var findings = map[string]words{
 	"cluster-quorum-critical": {api.Warning, "node", `The cluster cannot survive .+`, `2 of 3 voters are reachable\. Confirms need 2 .+`,
 		`Restore or add nodes before you stop any. Run "firemq cluster status" for details.`},
 	"cluster-node-unreachable": {api.Warning, "node", `The leader cannot reach the node at c:1\.`, `refused`,
-		`Start the node, and check its log and the network. If its data is lost, start it with an empty data directory. To drop it for good, run "firemq cluster remove".`},
+		`Start the node, and check its log and the network. If its data is lost, start it with an empty data directory. To drop it for good, run "firemq cluster remove c".`},
 	"cluster-node-behind": {api.Note, "node", `The node is catching up\.`, `.+ lacks up to .+ in 5,?000 log entries\.`,
 		"If the lag does not shrink, check the node's disk and network."},
 	"cluster-node-damaged": {api.Warning, "node", `The node has corrupt files\.`, `It must copy 1 file .+`, "Check or replace the node's disk."},
@@ -97,7 +97,7 @@ var findings = map[string]words{
 	"definitions-not-saved": {api.Critical, "node", `The broker cannot save its definitions\.`, `The last attempt failed: disk full\. .+`,
 		"Check the free space and permissions of the data directory. The broker retries automatically."},
 	"definitions-restored": {api.Warning, "node", `The broker corrected its definitions at startup\.`, `At startup: a; b\.`,
-		`Check users, queues and bindings. To load a backup, use "firemq ctl import". This finding clears at the next restart.`},
+		`Check users, queues and bindings. To load a backup, use "firemq ctl import FILE". This finding clears at the next restart.`},
 	"journal-damaged": {api.Critical, "node", `Part of the journal or of a stream was missing or damaged, so messages may be lost\.`,
 		`The broker found 2 problems, most recently at 2030-01-02T03:04:05Z\. 0000000001\.seg: checksum mismatch\.`,
 		`The log lists each loss, as does losses.json on a standalone broker. Restore a backup ` +
@@ -171,7 +171,7 @@ var findings = map[string]words{
 	"shovel-failing": {api.Warning, "shovel", `The shovel cannot forward messages\.`, refusedBy,
 		"Repair the endpoint or correct the definition. The shovel retries automatically."},
 	"shovel-failing 2": {api.Warning, "shovel", `The shovel cannot forward messages\.`, refusedBy,
-		`Repair the endpoint or correct the definition. The shovel does not retry, so then run "firemq ctl restart-shovel".`},
+		`Repair the endpoint or correct the definition. The shovel does not retry, so then run "firemq ctl restart-shovel NAME".`},
 	"shovel-failing 3": {api.Warning, "shovel", `The shovel cannot forward messages\.`, `.+`,
 		"Repair the endpoint or correct the configuration. The shovel does not retry, so then restart the broker."},
 	"federation-link-failing": {api.Warning, "exchange", `The federation link from upstream 'east' cannot forward messages\.`,

@@ -62,7 +62,7 @@ func (d *doctor) dataDirectory() {
 	if len(s.Notices) > 0 {
 		d.node(api.Warning, "definitions-restored", "The broker corrected its definitions at startup.",
 			"At startup: "+strings.Join(s.Notices, "; ")+".",
-			"Check users, queues and bindings. To load a backup, use \"firemq ctl import\". "+
+			"Check users, queues and bindings. To load a backup, use \"firemq ctl import FILE\". "+
 				"This finding clears at the next restart.")
 	}
 }

@@ -88,7 +88,8 @@ func (d *doctor) cluster() {
 		}
 		if !n.Reachable {
 			found(api.Warning, "cluster-node-unreachable", "The leader cannot reach the node at "+n.Address+".", n.Error,
-				"Start the node, and check its log and the network. If its data is lost, start it with an empty data directory. To drop it for good, run \"firemq cluster remove\".")
+				"Start the node, and check its log and the network. If its data is lost, start it with an empty data directory. "+
+					fmt.Sprintf(`To drop it for good, run "firemq cluster remove %s".`, shellWord(n.Name)))
 			continue
 		}
 		if n.Name != c.Self {

@@ -38,7 +38,8 @@ func reportQueueFaults(f broker.Faults, v *broker.QueueView, found func(severity
 		if f.DeadLetterError == broker.ErrNoSpace {
 			advice = "Free or add disk space, or consume or purge long queues."
 		} else if _, oversized := f.DeadLetterError.(broker.OversizedError); oversized {
-			advice = `Set a dead-letter exchange with a bound queue, which then receives them. Raise the client's size limit, and run "firemq ctl replay" on that queue.`
+			advice = "Set a dead-letter exchange with a bound queue, which then receives them. " +
+				fmt.Sprintf(`Raise the client's size limit, and run "%s".`, ctlCommand("replay --all", v.VHost, "DEAD_LETTER_QUEUE"))
 			summary = "The queue keeps messages that may be too large for its consumers."
 		}
 		found(api.Warning, "dead-letters-retained", summary,

@@ -37,14 +37,20 @@ func (d *doctor) federation(vhosts []string) {
 			continue
 		}
 		cause := fmt.Sprintf("Its %s '%s' matches no upstream in the vhost.", m.Key, m.Value)
+		upstream := "NAME" // a pattern or a set does not name one
+		if m.Key == "federation-upstream" {
+			upstream = m.Value
+		}
 		if m.Upstream != "" {
+			upstream = m.Upstream
 			cause = fmt.Sprintf("Its upstream set '%s' lists the upstream '%s', which does not exist.", m.Value, m.Upstream)
 		}
 		d.find(api.Finding{
 			Severity: api.Warning, Code: "federation-upstream-missing", Kind: "policy", VHost: m.VHost, Name: m.Policy,
 			Summary: "The policy federates from an upstream that is not defined.",
 			Cause:   cause,
-			Action:  `Create the upstream with "firemq ctl set-upstream", or correct the policy or its upstream set.`,
+			Action: fmt.Sprintf(`Create the upstream with "%s", or correct the policy or its upstream set.`,
+				ctlCommand("set-upstream", m.VHost, upstream, "DEFINITION")),
 		})
 	}
 }

@@ -49,7 +49,8 @@ func shovelAction(s *api.Shovel) string {
 	case s.State == "terminated" && s.Type == "static":
 		return "Repair the endpoint or correct the configuration. The shovel does not retry, so then restart the broker."
 	case s.State == "terminated":
-		return `Repair the endpoint or correct the definition. The shovel does not retry, so then run "firemq ctl restart-shovel".`
+		return fmt.Sprintf(`Repair the endpoint or correct the definition. The shovel does not retry, so then run "%s".`,
+			ctlCommand("restart-shovel", s.VHost, s.Name))
 	}
 	return "Repair the endpoint or correct the definition. The shovel retries automatically."
 }
