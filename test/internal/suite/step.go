@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -25,7 +26,9 @@ type step struct {
 	race     bool // go test -race
 	newSeed  bool // choose FIREMQ_SEED at random, unless it is set
 
-	env []string // set by run
+	// These are set by run.
+	env        []string
+	binaryDirs map[string]string // by package
 }
 
 // run reports each package on w when it ends.
@@ -40,6 +43,7 @@ func (s step) run(root string, tests []test, w io.Writer) *tally {
 		s.env = append(s.env, "FIREMQ_SEED="+seed)
 		fmt.Fprintln(w, "FIREMQ_SEED="+seed)
 	}
+	s.binaryDirs = binaryDirs(tests, s.race)
 	packages := s.group(tests, w)
 	s.compile(root, packages)
 
@@ -85,6 +89,27 @@ func (s step) group(tests []test, w io.Writer) [][]test {
 	})
 }
 
+// binaryDirs returns the directory that keeps each package's test binary, relative to the repository.
+// Linking takes a third of the first tier's CPU time, and go test skips it for a binary that is up to
+// date. It names a binary after the last element of the import path, so packages with the same last
+// element get different directories.
+func binaryDirs(tests []test, race bool) map[string]string {
+	parent := ".cache/test-binaries"
+	if race {
+		parent += "-race"
+	}
+	dirs := map[string]string{}
+	namesakes := map[string]int{}
+	for _, t := range tests {
+		if dirs[t.dir] == "" {
+			name := path.Base(path.Join(module, t.dir))
+			namesakes[name]++
+			dirs[t.dir] = fmt.Sprintf("%s/%d", parent, namesakes[name])
+		}
+	}
+	return dirs
+}
+
 // batchTests is the most tests that several packages contribute to one go command.
 const batchTests = 50
 
@@ -95,16 +120,19 @@ func (s step) batch(packages [][]test, all []test) (batches [][]test) {
 	for _, t := range all {
 		counts[t.dir]++
 	}
-	open := map[string]int{} // the index of each module's latest batch that can grow
+	// One go command has one module and one output directory.
+	type key struct{ module, binaryDir string }
+	open := map[key]int{} // the index of the latest batch that can grow
 	for _, tests := range packages {
 		first := tests[0]
 		if s.short && len(tests) == counts[first.dir] {
-			i, exists := open[first.module]
+			k := key{first.module, s.binaryDirs[first.dir]}
+			i, exists := open[k]
 			if exists && len(batches[i])+len(tests) <= batchTests {
 				batches[i] = slices.Concat(batches[i], tests)
 				continue
 			}
-			open[first.module] = len(batches)
+			open[k] = len(batches)
 		}
 		batches = append(batches, tests)
 	}
@@ -140,9 +168,12 @@ func (s step) runBatch(root string, tests []test, w io.Writer) *tally {
 	if s.race && !s.short {
 		timeout = "-timeout=40m" // package broker takes 17 minutes on two slow cores
 	}
+	toRoot, _ := filepath.Rel(tests[0].module, ".") // cannot fail for two relative paths
+	binaryDir := filepath.Join(toRoot, s.binaryDirs[tests[0].dir]) + string(filepath.Separator)
 	// Go's result cache does not track the broker binary, hence -count=1. "make lint" runs vet.
 	flags := []string{
 		"-json", "-count=1", "-vet=off", timeout, "-p=1", "-exec=env -u GOGC",
+		"-o=" + binaryDir, "-ldflags=-s -w", // go test omits the debug information only without -o
 		fmt.Sprint("-short=", s.short), fmt.Sprint("-parallel=", s.parallel), "-run=^(" + strings.Join(names, "|") + ")$",
 	}
 	cmd := s.command(filepath.Join(root, tests[0].module), "test", append(flags, dirs...)...)

@@ -115,10 +115,11 @@ func TestBatches(t *testing.T) {
 		{module: ".", dir: "mixed", job: "load"},
 		{module: "test", dir: "test/b", job: "test"},
 		{module: ".", dir: "z", job: "test"},
+		{module: ".", dir: "z/a", job: "test"}, // its binary has the same name as that of a
 	}
-	packages := [][]test{all[0:1], all[1:2], all[3:4], all[4:5]}
-	want := [][]test{{all[0], all[4]}, {all[1]}, {all[3]}}
-	got := step{short: true}.batch(packages, all)
+	packages := [][]test{all[0:1], all[1:2], all[3:4], all[4:5], all[5:6]}
+	want := [][]test{{all[0], all[4]}, {all[1]}, {all[3]}, {all[5]}}
+	got := step{short: true, binaryDirs: binaryDirs(all, false)}.batch(packages, all)
 	if !slices.EqualFunc(got, want, slices.Equal) {
 		t.Errorf("got %v, want %v", got, want)
 	}
@@ -141,4 +142,27 @@ func TestStepReportsEveryKindOfFailure(t *testing.T) {
 			t.Errorf("%s: %s, want %s\n%s", source, got, want, &report)
 		}
 	}
+}
+
+func TestStepLinksAgainOnlyAfterAChange(t *testing.T) {
+	tier.System(t)
+	const file, header = "test/p/a_test.go", `package p; import "testing"; `
+	root := tree(t, file, header+"func TestA(*testing.T) {}")
+	run := func(want string) os.FileInfo {
+		t.Helper()
+		var report strings.Builder
+		tests := must.Get(discover(root, runtime.GOOS))(t)
+		got := step{selects: everyTest, packages: 1, parallel: 1}.run(root, tests, &report)
+		if !strings.HasPrefix(got.String(), want) {
+			t.Fatalf("%s, want %s\n%s", got, want, &report)
+		}
+		return must.Get(os.Stat(filepath.Join(root, ".cache/test-binaries/1/p.test")))(t)
+	}
+	first := run("1 passed, 0 failed")
+	second := run("1 passed, 0 failed")
+	if !os.SameFile(first, second) {
+		t.Error("the unchanged package was linked again")
+	}
+	must.Succeed(t, os.WriteFile(filepath.Join(root, file), []byte(header+"func TestA(t *testing.T) { t.Fail() }"), 0o644))
+	run("0 passed, 1 failed")
 }
