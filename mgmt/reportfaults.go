@@ -38,8 +38,10 @@ func reportQueueFaults(f broker.Faults, v *broker.QueueView, found func(severity
 		if f.DeadLetterError == broker.ErrNoSpace {
 			advice = "Free or add disk space, or consume or purge long queues."
 		} else if _, oversized := f.DeadLetterError.(broker.OversizedError); oversized {
+			// Other queues may share the dead-letter queue.
+			replay := ctlCommand("replay --source-queue "+shellWord(v.Name), v.VHost, "DEAD_LETTER_QUEUE")
 			advice = "Set a dead-letter exchange with a bound queue, which then receives them. " +
-				fmt.Sprintf(`Raise the client's size limit, and run "%s".`, ctlCommand("replay --all", v.VHost, "DEAD_LETTER_QUEUE"))
+				fmt.Sprintf(`Raise the client's size limit, and run "%s".`, replay)
 			summary = "The queue keeps messages that may be too large for its consumers."
 		}
 		found(api.Warning, "dead-letters-retained", summary,

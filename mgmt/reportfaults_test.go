@@ -1,6 +1,7 @@
 package mgmt
 
 import (
+	"strings"
 	"syscall"
 	"testing"
 
@@ -59,4 +60,18 @@ func TestFindingOfAnOversizedMessage(t *testing.T) {
 		t.Fatal("get and release:", e)
 	}
 	s.finding(t, "message-too-large", "a b")
+}
+
+func TestOversizedMessagesAreReplayedByTheirSourceQueue(t *testing.T) {
+	var queue broker.QueueView
+	queue.VHost = "shop"
+	queue.Name = "new orders"
+	var got string
+	reportQueueFaults(broker.Faults{DeadLetterError: broker.OversizedError{}}, &queue, func(_, _, _, _, action string) {
+		got = action
+	})
+	const want = `"firemq ctl replay --source-queue 'new orders' --vhost shop DEAD_LETTER_QUEUE"`
+	if !strings.Contains(got, want) {
+		t.Errorf("the action is %q, want the command %s", got, want)
+	}
 }
