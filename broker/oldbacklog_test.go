@@ -264,10 +264,12 @@ func TestCrashAtEveryStepOfReclaiming(t *testing.T) {
 		n.format.Store(0)
 		n.b.store.Maintenance.Unlock()
 		n.reclaim(4)
+		// Freeing and trimming segments can meet that bound before any message is copied.
+		must.Eventually(t, "a copy segment", func() bool {
+			n.b.upkeep.tick()
+			return len(n.denseSegments(true)) > 0
+		})
 		n.onChange.Store(nil)
-		if len(n.denseSegments(true)) == 0 {
-			t.Fatal("no copy segment was written")
-		}
 		n.restart() // ends the calls of onChange
 		for _, image := range images {
 			for _, disk := range []*vfs.Mem{withoutCheckpoint(image), image} {

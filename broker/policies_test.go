@@ -171,7 +171,9 @@ func TestPoliciesAndVHostsSurvive(t *testing.T) {
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
-	for name, s := range map[string]Snapshot{"journal": start, "snapshot": whole} {
+	// The order matters: a broker that starts from the later snapshot may free the records that it covers.
+	for i, s := range []Snapshot{start, whole} {
+		name := []string{"journal", "snapshot"}[i]
 		b, _ := diskBroker(t, fs, s)
 		got := map[string]bool{}
 		for _, p := range b.Policies() {
