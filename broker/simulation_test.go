@@ -572,7 +572,7 @@ func (s *simulation) take(name string, what int) {
 	var body string
 	injected := s.injected.Load()
 	ok, e := s.k.ch.Get(name, what == 0 && s.r.IntN(2) == 0, func(d *Delivery, _ int) { tag, body = d.Tag, string(d.Msg.Body()) })
-	if e != nil && s.injected.Load() > injected {
+	if e != nil && (s.injected.Load() > injected || s.hasEarlierReadError(name)) {
 		s.did.failedReads++ // the model still expects the message
 		e = nil
 	}
