@@ -56,6 +56,39 @@ func TestMovedMessagesWithATTLOfZeroTakeNoRoom(t *testing.T) {
 	n.expect("dead", "7 8 9")
 }
 
+func TestMoveCountsDropsThatATimerWouldComplete(t *testing.T) {
+	for name, c := range map[string]struct {
+		limit         table.Field
+		stored, moved string
+		dropped       int
+		left          string
+	}{
+		"expired behind others": {number("message-ttl", 0), "old", "a b", 2, "old"},
+		"several sweeps": {
+			number("max-length-bytes", 5000), repeated("o", 5000), strings.Repeat("m", 4999), 4999, "o " + strings.Repeat("m", 4999),
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newTestNode(t)
+			n.classic("from")
+			n.classic("to", deadLetterTo("missing", enabled("x-expire-anywhere"))...)
+			n.put("from", c.moved)
+			n.put("to", c.stored)
+			n.ok(n.policyUpdate("^to$", c.limit).Run(nil))
+			move := Transfer{Browse: Browse{Queue: "from"}, Deed: Move, To: "to", AllowDrops: true}
+			var shown Transferred
+			n.dryRun(func(*Review) (e *Error) {
+				shown, e = n.Transfer(&move)
+				return e
+			})
+			if r := n.transfer(move); r.Dropped != c.dropped || shown.Dropped != c.dropped {
+				t.Errorf("%d drops in the preview and %d in the result, want %d", shown.Dropped, r.Dropped, c.dropped)
+			}
+			n.expect("to", c.left)
+		})
+	}
+}
+
 func TestMoveStopsAtTheSizeLimitOfAStream(t *testing.T) {
 	n := newTestNode(t)
 	n.classic("from")

@@ -262,7 +262,7 @@ func (m *model) enter(e Entry, now int64) []Dead {
 		}
 		return m.doom(e, now)
 	}
-	if m.cfg.Fleeting && !m.transit && e.expired(now) {
+	if (m.cfg.Fleeting || m.cfg.ExpireAnywhere && len(m.ready) > 0) && !m.transit && e.expired(now) {
 		return []Dead{{e, Expired}}
 	}
 	m.arrive(e)

@@ -397,9 +397,11 @@ func (q *Queue) strands(e *Entry, now int64, out *Effects) bool {
 	return true
 }
 
-// fleets lets go e, which is not in transit, see Fleeting.
+// fleets removes e, which is not in transit, if it has expired on arrival and need not wait for the
+// head of the queue. See Config.Fleeting and Config.ExpireAnywhere.
 func (q *Queue) fleets(e *Entry, now int64, out *Effects) bool {
-	if !q.cfg.Fleeting || !e.expired(now) {
+	skipsQueue := q.cfg.Fleeting || q.cfg.ExpireAnywhere && q.ready.n > 0
+	if !skipsQueue || !e.expired(now) {
 		return false
 	}
 	q.offer()
@@ -582,6 +584,15 @@ func (q *Queue) exceedsLimits() bool {
 	n, bytes := q.Retries()
 	return q.cfg.MaxLength >= 0 && int64(q.ready.n+n) > q.cfg.MaxLength ||
 		q.cfg.MaxBytes >= 0 && q.ready.bytes+bytes > q.cfg.MaxBytes
+}
+
+// TrimTo drops messages from the head while the queue is over its limits and holds more than bytes.
+// Publish drops one sweep at most, and leaves the others to the timer.
+func (q *Queue) TrimTo(bytes int64, out *Effects) {
+	for q.ready.bytes > bytes && !q.transit && q.over() {
+		q.die(MaxLen, out)
+	}
+	q.checkNow()
 }
 
 // trim drops at most limit messages from the head until the queue is within its limits.
