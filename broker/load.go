@@ -95,11 +95,15 @@ func (q *Queue) resumeDispatch() {
 	})
 }
 
-// getAfterRead handles a head that Get could not load. q.mu must be held.
-func (c *Conn) getAfterRead(t *turn, q *Queue) *Error {
-	if t.loader.err != nil {
+// getAfterRead handles a head that Get could not load. Get fails only for the read that it has
+// awaited. Another error can be from a request that has left, and the disk may have recovered since.
+// q.mu must be held.
+func (ch *Channel) getAfterRead(t *turn, q *Queue, awaited uint64) *Error {
+	pos := q.sm.Head().Pos
+	if t.loader.err != nil && pos == awaited {
 		q.headUnreadable(t, t.loader.err)
-	} else if c.fetch(q.reads.window, q.sm.Head().Pos, q.upcoming) == ErrReadWait {
+	} else if ch.conn.fetch(q.reads.window, pos, q.upcoming) == ErrReadWait {
+		ch.getReadPos = pos
 		return ErrReadWait
 	}
 	return refuse(InternalError, "a message of %s cannot be read from disk", queueName(q.name, q.vhost))

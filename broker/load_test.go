@@ -99,6 +99,21 @@ func TestRequestOnAnEventLoopWaitsForItsRead(t *testing.T) {
 	}
 }
 
+func TestGetIgnoresTheErrorOfAnEarlierRead(t *testing.T) {
+	n, bystander := pagedNode(t)
+	n.failReads.Store(true)
+	hanging, resume := n.hangNextRead()
+	n.consume(ConsumeArgs{Queue: "slow"})
+	n.endTurn()
+	<-hanging
+	n.Close() // the read fails after its consumer has left
+	resume()
+	n.b.reader.Wait()
+	n.failReads.Store(false)
+	body, _ := bystander.get("slow")
+	eq(t, "the message", []string{body}, []string{"a"})
+}
+
 func TestHungReadDelaysOnlyItsDeadLetters(t *testing.T) {
 	for name, then := range map[string]func(n *testNode, resume func()){
 		"in order": func(n *testNode, resume func()) {

@@ -34,7 +34,8 @@ func (s *simulation) breakReads(skip int) {
 	var left atomic.Int64
 	left.Store(int64(s.r.IntN(skip)))
 	failures := int64(1 + s.r.IntN(4))
-	err := injectedReadErrors[s.r.IntN(len(injectedReadErrors))]
+	errs := []error{syscall.EIO, syscall.EMFILE, syscall.EACCES, syscall.ENOMEM, io.ErrUnexpectedEOF}
+	err := errs[s.r.IntN(len(errs))]
 	f := func(o vfs.Op) error {
 		if o.Changes() {
 			return nil
@@ -46,18 +47,6 @@ func (s *simulation) breakReads(skip int) {
 		return err
 	}
 	s.readFault.Store(&f)
-}
-
-var injectedReadErrors = []error{syscall.EIO, syscall.EMFILE, syscall.EACCES, syscall.ENOMEM, io.ErrUnexpectedEOF}
-
-// hasEarlierReadError reports whether a queue's head has failed with an injected error. The queue
-// keeps the result of a fetch until its message is due, so the error can precede the get.
-func (s *simulation) hasEarlierReadError(name string) bool {
-	q, _ := s.b.Queue("/", name)
-	err := q.Faults().ReadError
-	return s.injected.Load() > 0 && slices.ContainsFunc(injectedReadErrors, func(injected error) bool {
-		return errors.Is(err, injected)
-	})
 }
 
 // healReads ends read errors, and waits for the dead letters that they held back.

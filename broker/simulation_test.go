@@ -124,6 +124,7 @@ type simulation struct {
 
 	readFault atomic.Pointer[func(vfs.Op) error]
 	injected  atomic.Int64     // read errors so far
+	awaited   int64            // injected errors whose fetches have ended
 	backup    *vfs.Mem         // an earlier state of fs
 	tampered  string           // the file that was changed before this start
 	clean     bool             // the last run ended with a clean stop
@@ -571,8 +572,13 @@ func (s *simulation) take(name string, what int) {
 	var tag uint64
 	var body string
 	injected := s.injected.Load()
+	if injected > s.awaited {
+		// A get that joins a running fetch shares its error, which may have been counted already.
+		s.b.reader.Wait()
+		s.awaited = injected
+	}
 	ok, e := s.k.ch.Get(name, what == 0 && s.r.IntN(2) == 0, func(d *Delivery, _ int) { tag, body = d.Tag, string(d.Msg.Body()) })
-	if e != nil && (s.injected.Load() > injected || s.hasEarlierReadError(name)) {
+	if e != nil && s.injected.Load() > injected {
 		s.did.failedReads++ // the model still expects the message
 		e = nil
 	}
