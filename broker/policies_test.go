@@ -171,7 +171,7 @@ func TestPoliciesAndVHostsSurvive(t *testing.T) {
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
-	// The order matters: a broker that starts from the later snapshot may free the records that it covers.
+	// Both brokers use the same disk, and the earlier snapshot must be opened first.
 	for i, s := range []Snapshot{start, whole} {
 		name := []string{"journal", "snapshot"}[i]
 		b, _ := diskBroker(t, fs, s)
