@@ -98,12 +98,12 @@ func (q *Queue) resumeDispatch() {
 // getAfterRead handles a head that Get could not load. Get fails only for the read that it has
 // awaited. Another error can be from a request that has left, and the disk may have recovered since.
 // q.mu must be held.
-func (ch *Channel) getAfterRead(t *turn, q *Queue, awaited uint64) *Error {
+func (c *Conn) getAfterRead(t *turn, q *Queue, awaited uint64) *Error {
 	pos := q.sm.Head().Pos
 	if t.loader.err != nil && pos == awaited {
 		q.headUnreadable(t, t.loader.err)
-	} else if ch.conn.fetch(q.reads.window, pos, q.upcoming) == ErrReadWait {
-		ch.getReadPos = pos
+	} else if c.fetch(q.reads.window, pos, q.upcoming) == ErrReadWait {
+		c.reads.awaited = pos
 		return ErrReadWait
 	}
 	return refuse(InternalError, "a message of %s cannot be read from disk", queueName(q.name, q.vhost))
@@ -111,8 +111,17 @@ func (ch *Channel) getAfterRead(t *turn, q *Queue, awaited uint64) *Error {
 
 // connReads is allocated at a connection's first read, and owned by its reader.
 type connReads struct {
-	window *readahead.Window
-	done   chan struct{} // of the last fetch, for a caller that can block
+	window  *readahead.Window
+	done    chan struct{} // of the last fetch, for a caller that can block
+	awaited uint64        // the position whose read a postponed Get awaits, or 0
+}
+
+// takeAwaited returns and clears awaited. r may be nil.
+func (r *connReads) takeAwaited() (pos uint64) {
+	if r != nil {
+		pos, r.awaited = r.awaited, 0
+	}
+	return pos
 }
 
 func (c *Conn) reading() *connReads {
