@@ -5,7 +5,14 @@ export CGO_ENABLED = 0
 export GOFLAGS    := $(shell go env GOFLAGS) -trimpath
 
 TEST_BIN = $(CURDIR)/.cache/bin/firemq
-SUITE    = FIREMQ_BIN=$(TEST_BIN) .cache/bin/suite
+SUITE    = $(WORKSPACE) FIREMQ_BIN=$(TEST_BIN) .cache/bin/suite
+
+# In this workspace, the pattern "work" covers all modules, and they share the broker's compiled
+# packages. The repository has no go.work, because that would name directories that a module archive
+# omits.
+MODULES   = . test bench/paired $(patsubst %/go.mod,%,$(wildcard examples/go/*/go.mod))
+GO_WORK   = .cache/workspace/go.work
+WORKSPACE = GOWORK=$(CURDIR)/$(GO_WORK)
 
 .PHONY: build test test-system test-load test-list test-binary clean help
 .DELETE_ON_ERROR:
@@ -30,7 +37,12 @@ test-load: test-binary
 test-list: test-binary
 	@$(SUITE) -list
 
-test-binary:
+# The file is renamed into place, because the linters and a test job can create it at the same time.
+$(GO_WORK): Makefile $(wildcard examples/go $(MODULES:%=%/go.mod))
+	mkdir -p $(@D)
+	cd $(@D) && GOWORK=$$PWD/$$$$.work go work init $(MODULES:%=../../%) && mv $$$$.work go.work
+
+test-binary: $(GO_WORK)
 	go build -o $(TEST_BIN) ./cmd/firemq
 	go build -C test -o ../.cache/bin/suite ./internal/suite
 

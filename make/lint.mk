@@ -2,13 +2,8 @@
 
 STATICCHECK = v0.8.2
 PLATFORMS   = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
-MODULES     = . test bench/paired $(patsubst %/go.mod,%,$(wildcard examples/go/*/go.mod))
 
-# In this workspace, the pattern "work" covers all modules. The repository has no go.work, because
-# that would name directories that a module archive omits.
-WORKSPACE = GOWORK=$(CURDIR)/.cache/workspace/go.work
-
-.PHONY: workspace lint lint-deps check fmt staticcheck rust-lint vet vet-platforms tidy tidy-check generated generate
+.PHONY: lint lint-deps check fmt staticcheck rust-lint vet vet-platforms tidy tidy-check generated generate
 
 ## Check: The linters and type checkers of every language
 lint: lint-deps vet tidy-check
@@ -27,7 +22,7 @@ check: fmt vet staticcheck rust-lint test-more-race generated fuzz bench-allocs
 fmt:
 	@files=$$(gofmt -l $$(git ls-files --cached --others --exclude-standard '*.go')); test -z "$$files" || { echo "run gofmt -w on:"; echo "$$files"; exit 1; }
 
-staticcheck: .cache/bin/staticcheck-$(STATICCHECK) workspace
+staticcheck: .cache/bin/staticcheck-$(STATICCHECK) $(GO_WORK)
 	$(WORKSPACE) $< work
 
 rust-lint:
@@ -37,15 +32,11 @@ rust-lint:
 	GOBIN=$(CURDIR)/.cache/bin go install honnef.co/go/tools/cmd/staticcheck@$(STATICCHECK)
 	mv .cache/bin/staticcheck $@
 
-workspace:
-	rm -rf .cache/workspace && mkdir -p .cache/workspace
-	$(WORKSPACE) go work init $(abspath $(MODULES))
-
-vet: workspace
+vet: $(GO_WORK)
 	$(WORKSPACE) go vet work
 
 # The same checks for the other platforms. scannererr is newer than the go vet of this Go release.
-vet-platforms: workspace
+vet-platforms: $(GO_WORK)
 	go build -C test -o $(CURDIR)/.cache/bin/vet ./internal/vet
 	@set -e; for platform in $(filter-out $(shell go env GOOS)/$(shell go env GOARCH),$(PLATFORMS)); do \
 		echo "go vet: $$platform"; \

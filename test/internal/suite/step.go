@@ -151,7 +151,7 @@ func (s step) compile(root string, packages [][]test) {
 		byModule[t.module] = append(byModule[t.module], t.inModule())
 	}
 	for module, dirs := range byModule {
-		cmd := s.command(filepath.Join(root, module), "list", append([]string{"-e", "-export", "-test"}, dirs...)...)
+		cmd := s.command(root, module, "list", append([]string{"-e", "-export", "-test"}, dirs...)...)
 		cmd.Run() // go test reports any error, for each package that it affects
 	}
 }
@@ -172,11 +172,11 @@ func (s step) runBatch(root string, tests []test, w io.Writer) *tally {
 	binaryDir := filepath.Join(toRoot, s.binaryDirs[tests[0].dir]) + string(filepath.Separator)
 	// Go's result cache does not track the broker binary, hence -count=1. "make lint" runs vet.
 	flags := []string{
-		"-json", "-count=1", "-vet=off", timeout, "-p=1", "-exec=env -u GOGC",
+		"-json", "-count=1", "-vet=off", timeout, "-p=1", "-exec=env -u GOGC -u GOWORK",
 		"-o=" + binaryDir, "-ldflags=-s -w", // go test omits the debug information only without -o
 		fmt.Sprint("-short=", s.short), fmt.Sprint("-parallel=", s.parallel), "-run=^(" + strings.Join(names, "|") + ")$",
 	}
-	cmd := s.command(filepath.Join(root, tests[0].module), "test", append(flags, dirs...)...)
+	cmd := s.command(root, tests[0].module, "test", append(flags, dirs...)...)
 	cmd.Stderr = w
 	events, err := cmd.Output()
 	result := newTally()
@@ -197,8 +197,14 @@ func (s step) runBatch(root string, tests []test, w io.Writer) *tally {
 	return result
 }
 
-func (s step) command(dir, verb string, args ...string) *exec.Cmd {
+// command returns a go command for a module. The other modules use the Makefile's workspace, without
+// which each would compile the broker again. The root module keeps the dependencies of a release.
+func (s step) command(root, module, verb string, args ...string) *exec.Cmd {
+	dir := filepath.Join(root, module)
 	cmd := exec.Command("go", append([]string{"-C", dir, verb, fmt.Sprint("-race=", s.race)}, args...)...)
 	cmd.Env = s.env
+	if dir == filepath.Clean(root) {
+		cmd.Env = slices.Concat(s.env, []string{"GOWORK=off"})
+	}
 	return cmd
 }
