@@ -114,6 +114,32 @@ func TestGetIgnoresTheErrorOfAnEarlierRead(t *testing.T) {
 	eq(t, "the message", []string{body}, []string{"a"})
 }
 
+// A quorum queue seals its delivery mark during a slow read, so the get also waits for a commit.
+func TestGetReportsASlowReadErrorOfAQuorumQueue(t *testing.T) {
+	n := newTestNode(t)
+	n.quorum("q")
+	n.put("q", "a b c")
+	n.restart()
+	n.Conn.peer = loopPeer{n.Conn.peer}
+	n.failReads.Store(true)
+	for range 10 {
+		if _, e := n.ch.Get("q", true, nil); e != nil {
+			return
+		}
+		if n.ch.getAwaitsRead {
+			for range 3 {
+				n.elapse(markMillis)
+			}
+		}
+		if !n.ch.RetryGet() {
+			t.Fatal("the get was not postponed")
+		}
+		n.commit()
+		n.end()
+	}
+	t.Fatal("the get repeats its read without end")
+}
+
 func TestHungReadDelaysOnlyItsDeadLetters(t *testing.T) {
 	for name, then := range map[string]func(n *testNode, resume func()){
 		"in order": func(n *testNode, resume func()) {
