@@ -241,7 +241,12 @@ func TestCrashAtEveryStepOfReclaiming(t *testing.T) {
 		for i := range 9 {
 			n.put("counted", paddedBody(2*i)+" "+paddedBody(2*i+1))
 			counted = append(counted, paddedBody(2*i), paddedBody(2*i+1))
-			n.putAll("busy", paddedRange(0, perSegment*(1+i%2*2)))
+			// A large commit can start a new segment. Trimming would then free the space behind the
+			// counted messages, and nothing would need a copy.
+			for part := range slices.Chunk(paddedRange(0, perSegment*(1+i%2*2)), perSegment/8) {
+				n.putAll("busy", part)
+				n.commit()
+			}
 			n.get("old")
 			if i == 4 {
 				n.nackHead("counted", true)
