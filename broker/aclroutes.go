@@ -164,7 +164,7 @@ func (t *guardedTopology) Partitions(topic string) (streams []string) {
 
 // guardMessage refuses a message that can reach a denied topic through one of its queues. harmless
 // reports that the same holds for no other message to these queues. No lock is held.
-func guardMessage(c *Conn, m *message.Message, queues []*Queue) (harmless bool, e *Error) {
+func (c *Conn) guardMessage(m *message.Message, queues []*Queue) (harmless bool, e *Error) {
 	g := c.rights.Guard()
 	if !g.Restricts(acl.Write) {
 		return true, nil
@@ -191,7 +191,7 @@ func guardMessage(c *Conn, m *message.Message, queues []*Queue) (harmless bool, 
 }
 
 // guardNewQueue checks a queue that is not in the topology yet, with the policies that it will have.
-func guardNewQueue(c *Conn, q *Queue) *Error {
+func (c *Conn) guardNewQueue(q *Queue) *Error {
 	g := c.rights.Guard()
 	if !g.Restricts(acl.All) {
 		return nil
@@ -206,7 +206,7 @@ func guardNewQueue(c *Conn, q *Queue) *Error {
 }
 
 // guardNewExchange is guardNewQueue for an exchange.
-func guardNewExchange(c *Conn, name, alternate string) *Error {
+func (c *Conn) guardNewExchange(name, alternate string) *Error {
 	g := c.rights.Guard()
 	if !g.Restricts(acl.Write) {
 		return nil
@@ -219,7 +219,7 @@ func guardNewExchange(c *Conn, name, alternate string) *Error {
 
 // guardBinding lets clients repeat the bindings that exist. It ignores the key, because a message can
 // have several.
-func guardBinding(c *Conn, b *route.Binding) *Error {
+func (c *Conn) guardBinding(b *route.Binding) *Error {
 	g := c.rights.Guard()
 	if !g.Restricts(acl.Write) || c.b.routes.Has(*b) {
 		return nil
@@ -227,7 +227,7 @@ func guardBinding(c *Conn, b *route.Binding) *Error {
 	return g.CheckRoutes(guard.Exchange(b.Source), bindingRoute(route.Fanout, b))
 }
 
-// cancelDenied is Conn.Recheck for a Deny alone, so it never waits for a backend.
-func cancelDenied(c *Conn) {
+// cancelDenied is Recheck for a Deny alone, so it never waits for a backend.
+func (c *Conn) cancelDenied() {
 	c.cancelConsumers(func(op auth.Operation) bool { return c.rights.Denial(op) == nil }, func() {})
 }

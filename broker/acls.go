@@ -28,8 +28,8 @@ type (
 	ACLObject = guard.Object
 )
 
-// RightsOf returns the permissions of a connection, for its reader. Their type is internal to FireMQ.
-func RightsOf(c *Conn) *access.Rights { return &c.rights }
+// Rights returns the permissions of a connection, for its reader. Their type is internal to FireMQ.
+func (c *Conn) Rights() *access.Rights { return &c.rights }
 
 // ACLs are the Kafka ACLs of a vhost. The methods check no permission. Any goroutine that holds no
 // lock may call them, but changes can wait for the disk. Broker.Settled says when they are durable.
@@ -43,8 +43,8 @@ type ACLs struct {
 	changing sync.Mutex // covers the steps of one change; taken before the topology lock
 }
 
-// ACLsOf returns nil if the vhost does not exist.
-func ACLsOf(b *Broker, vhost string) *ACLs {
+// ACLs returns nil if the vhost does not exist.
+func (b *Broker) ACLs(vhost string) *ACLs {
 	v := b.findVHost(vhost)
 	if v == nil {
 		return nil
@@ -78,7 +78,7 @@ func (a *ACLs) Guard(user string, remote net.Addr) *ACLGuard {
 
 // EnableACLs raises the data format, so that no release which would ignore a Deny can open the data.
 // It can wait for the disk. Error: PreconditionFailed.
-func EnableACLs(b *Broker) *Error {
+func (b *Broker) EnableACLs() *Error {
 	if b.opt.EnableACLs == nil {
 		return nil
 	}
@@ -109,7 +109,7 @@ func (a *ACLs) Create(wanted []*acl.ACL) (created []*acl.ACL, e *Error) {
 	if a.Len()+len(created) > MaxACLs {
 		return nil, refuse(PreconditionFailed, "vhost '%s' can have at most %d Kafka ACLs; use prefixed ones instead", a.v.name, MaxACLs)
 	}
-	if e := EnableACLs(a.b); e != nil {
+	if e := a.b.EnableACLs(); e != nil {
 		return nil, e
 	}
 	if e := a.commit(catalog.OpCreateACLs, created, acl.Deny); e != nil {
@@ -203,6 +203,6 @@ func (a *ACLs) recheckConsumers() {
 		if !ok || a.Summarize(c.User()).Denied == 0 {
 			continue
 		}
-		p.Post(func() { cancelDenied(c) })
+		p.Post(func() { c.cancelDenied() })
 	}
 }

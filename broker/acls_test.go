@@ -141,7 +141,7 @@ func tryAround(t *testing.T, b *Broker, seed uint64, op acl.Operation, permissio
 	for range d.random.IntN(40) {
 		d.build(d.admin)
 	}
-	_, e := ACLsOf(b, "/").Create([]*acl.ACL{{
+	_, e := b.ACLs("/").Create([]*acl.ACL{{
 		Resource: acl.Topic, Name: "pay", Pattern: acl.Literal, Principal: "User:guest", Host: "127.0.0.1", Operation: op, Permission: permission,
 	}})
 	d.note(d.admin, e, "ACL")

@@ -6,9 +6,9 @@ import (
 	"github.com/firemq/firemq/internal/frames/amqp10"
 )
 
-// NewEditedCopy is Conn.NewPublish for the edited result of Conn.Properties. The copy of an AMQP 1.0
+// NewEditedCopy is NewPublish for the edited result of Conn.Properties. The copy of an AMQP 1.0
 // message keeps the fields and types that p cannot hold.
-func NewEditedCopy(c *Conn, original *message.Message, p *table.Properties, exchange, key string, body []byte) *Publish {
+func (c *Conn) NewEditedCopy(original *message.Message, p *table.Properties, exchange, key string, body []byte) *Publish {
 	out := c.NewPublish(p, exchange, key, body)
 	out.skipDedup = true
 	if m := out.Msg; original.Encoding == message.AMQP10 {

@@ -58,7 +58,7 @@ func newForecast(b *Broker) *forecast {
 func (f *forecast) of(q *Queue) *queueForecast {
 	p := f.queues[q]
 	if p == nil {
-		p = &queueForecast{Effect: Effect{Object: objectOf(q)}, f: f, q: q, settings: f.settings[q]}
+		p = &queueForecast{Effect: Effect{Object: q.object()}, f: f, q: q, settings: f.settings[q]}
 		if p.settings == nil {
 			p.settings = q.settings.Load()
 		}
@@ -94,12 +94,12 @@ func (p *queueForecast) noteLifetime() {
 }
 
 // isBounded reports whether a queue with the settings can refuse a message, or remove one for it.
-func isBounded(q *Queue, s *effective) bool {
+func (q *Queue) isBounded(s *effective) bool {
 	return !q.IsStream() && q.role != roleHolder && s.Config.Bounded()
 }
 
 // shrinks reports whether new settings may remove messages from a queue. No lock is held.
-func shrinks(q *Queue, s *effective) bool {
+func (q *Queue) shrinks(s *effective) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.sm.Shrinks(&s.Config)
@@ -124,7 +124,7 @@ func (p *queueForecast) startTrial() {
 
 // hasRoom reports whether one more message fits within the length limits.
 func (p *queueForecast) hasRoom(size int) bool {
-	if !isBounded(p.q, p.settings) {
+	if !p.q.isBounded(p.settings) {
 		return true
 	}
 	p.q.mu.Lock()
@@ -159,7 +159,7 @@ func (p *queueForecast) force(m *message.Message, from queue.Source) {
 // enqueue is force for a queue that is not a stream.
 func (p *queueForecast) enqueue(a *message.Attributes, size int, from queue.Source) {
 	p.add(size)
-	if isBounded(p.q, p.settings) {
+	if p.q.isBounded(p.settings) {
 		p.startTrial()
 		p.trial.Publish(a, size, from, p.remove)
 	}

@@ -41,7 +41,7 @@ func (c *Conn) reportHints() {
 }
 
 // publishUrgency requires q.mu.
-func publishUrgency(q *Queue) urgency.Level {
+func (q *Queue) publishUrgency() urgency.Level {
 	if q.backlogged {
 		return urgency.Backlogged
 	}

@@ -9,10 +9,10 @@ type hubCounts struct {
 }
 
 // CountRetainedWith sets the function that counts the retained MQTT messages of a vhost.
-func CountRetainedWith(b *Broker, count func(vhost string) int) { b.hubs.retained.Store(&count) }
+func (b *Broker) CountRetainedWith(count func(vhost string) int) { b.hubs.retained.Store(&count) }
 
 // CountGroupMembersWith sets the function that counts the Kafka consumers to which a stream is assigned.
-func CountGroupMembersWith(b *Broker, count func(stream *Queue) int) { b.hubs.members.Store(&count) }
+func (b *Broker) CountGroupMembersWith(count func(stream *Queue) int) { b.hubs.members.Store(&count) }
 
 func (h *hubCounts) retainedMessages(vhost string) int {
 	if count := h.retained.Load(); count != nil {

@@ -22,8 +22,8 @@ type (
 func ParseSelection(s string) (MessageSelection, error) { return browse.ParseSelection(s) }
 
 // contents is the source of every inventory. q.mu must be held.
-func contents(q *Queue) Contents {
-	c := Contents{Object: objectOf(q), Messages: q.sm.Inventory()}
+func (q *Queue) contents() Contents {
+	c := Contents{Object: q.object(), Messages: q.sm.Inventory()}
 	c.Messages[inventory.DeadLetters] += q.retrying
 	c.Messages[inventory.InTransit] = q.limbo - q.retrying
 	switch c.Kind {
@@ -35,8 +35,8 @@ func contents(q *Queue) Contents {
 	return c
 }
 
-// objectOf names the exchange instead of its holder.
-func objectOf(q *Queue) Object {
+// object names the exchange instead of its holder.
+func (q *Queue) object() Object {
 	switch q.role {
 	case roleStream:
 		return Object{Kind: inventory.Stream, VHost: q.vhost, Name: q.name}
@@ -46,17 +46,17 @@ func objectOf(q *Queue) Object {
 	return Object{Kind: inventory.Queue, VHost: q.vhost, Name: q.name}
 }
 
-// QueueContents returns the inventory of a queue or a stream.
-func QueueContents(q *Queue) Contents {
+// Contents returns the inventory of a queue or a stream.
+func (q *Queue) Contents() Contents {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return contents(q)
+	return q.contents()
 }
 
 // ExchangeContents returns the inventory of an exchange.
-func ExchangeContents(b *Broker, vhost, name string) Contents {
+func (b *Broker) ExchangeContents(vhost, name string) Contents {
 	if q := b.hiddenQueue(b.findVHost(vhost), holderPrefix+name); q != nil {
-		return QueueContents(q)
+		return q.Contents()
 	}
 	return Contents{Object: Object{Kind: inventory.Exchange, VHost: vhost, Name: name}}
 }
@@ -69,11 +69,11 @@ func RetainedContents(vhost, filter string, n int) Contents {
 
 // VHostContents yields the inventory of each queue and stream, and of each other object that has
 // messages. That includes deleted exchanges. The objects are locked one after the other.
-func VHostContents(b *Broker, vhost string) iter.Seq[Contents] {
+func (b *Broker) VHostContents(vhost string) iter.Seq[Contents] {
 	return func(yield func(Contents) bool) {
 		var p pacer
-		for _, q := range append(holders(b, vhost), b.queuesOf(vhost)...) {
-			c := QueueContents(q)
+		for _, q := range append(b.holders(vhost), b.queuesOf(vhost)...) {
+			c := q.Contents()
 			listed := q.role != roleHolder || c.Messages.Total() > 0
 			if listed && !yield(c) {
 				return
@@ -87,7 +87,7 @@ func VHostContents(b *Broker, vhost string) iter.Seq[Contents] {
 }
 
 // holders lists the holders of a vhost by name.
-func holders(b *Broker, vhost string) (list []*Queue) {
+func (b *Broker) holders(vhost string) (list []*Queue) {
 	b.topo.RLock()
 	if v := b.topo.vhosts[vhost]; v != nil {
 		for _, q := range v.hidden {

@@ -25,8 +25,8 @@ func (b *Broker) KafkaTopic(vhost, name string) *KafkaTopic {
 // not keep name. Any goroutine may call it.
 func (c *Conn) KafkaTopic(name string) *KafkaTopic { return c.b.kafkaTopic(c.vhost, name) }
 
-// KafkaTopicByUUID is Conn.KafkaTopic for the ID that clients see.
-func KafkaTopicByUUID(c *Conn, uuid [16]byte) *KafkaTopic {
+// KafkaTopicByUUID is KafkaTopic for the ID that clients see.
+func (c *Conn) KafkaTopicByUUID(uuid [16]byte) *KafkaTopic {
 	t := c.KafkaTopic(c.vhost.topics.NameOf(uuid))
 	if t == nil || t.UUID != uuid { // a new topic can take the name between the two lookups
 		return nil

@@ -68,7 +68,7 @@ func (c *Conn) PlanAlterKafkaTopic(t *KafkaTopic, edit func(current *KafkaTopic)
 
 // PlanAlterKafkaPartitions sets one argument of some partitions, in the form of CreateStream. byValue has
 // streams of t. The change is atomic for each value. Errors: those of PlanAlterKafkaTopic.
-func PlanAlterKafkaPartitions(c *Conn, t *KafkaTopic, key string, byValue map[string][]*Queue) *TopicChange {
+func (c *Conn) PlanAlterKafkaPartitions(t *KafkaTopic, key string, byValue map[string][]*Queue) *TopicChange {
 	var refusal *Error
 	if !c.rights.AdmitsOnCluster(acl.Alter, false) { // Kafka's permission for a reassignment
 		refusal = c.mayConfigureTopic(t, acl.Alter)
@@ -76,7 +76,7 @@ func PlanAlterKafkaPartitions(c *Conn, t *KafkaTopic, key string, byValue map[st
 	return c.planTopicChange(refusal, len(t.Partitions), func(admin *Conn) *Error {
 		admin.b.topicSettings.Lock()
 		defer admin.b.topicSettings.Unlock()
-		if KafkaTopicByUUID(admin, t.UUID) == nil {
+		if admin.KafkaTopicByUUID(t.UUID) == nil {
 			return refuse(NotFound, "topic '%s' has been deleted", t.Name)
 		}
 		for value, queues := range byValue {

@@ -15,8 +15,8 @@ const KafkaClusterIDParameter = "kafka_cluster_id"
 
 // KafkaClusterID returns the stored ID. Without one, it derives the ID from the cluster's name, as
 // earlier releases do.
-func KafkaClusterID(b *Broker) string {
-	if id := storedClusterID(b); id != "" {
+func (b *Broker) KafkaClusterID() string {
+	if id := b.storedClusterID(); id != "" {
 		return id
 	}
 	return formatClusterID(xxhash.Sum64String(b.ClusterName()))
@@ -24,19 +24,19 @@ func KafkaClusterID(b *Broker) string {
 
 // StoreKafkaClusterID makes the ID independent of later names. A broker that has never had clients
 // gets a random one, unless a node of an earlier release could lead it and report another.
-func StoreKafkaClusterID(b *Broker, fresh bool) {
-	if storedClusterID(b) != "" {
+func (b *Broker) StoreKafkaClusterID(fresh bool) {
+	if b.storedClusterID() != "" {
 		return
 	}
-	id := KafkaClusterID(b)
-	if fresh && CheckKafka44(b) == nil {
+	id := b.KafkaClusterID()
+	if fresh && b.CheckKafka44() == nil {
 		id = formatClusterID(rand.Uint64())
 	}
 	b.SetGlobal(KafkaClusterIDParameter, strconv.AppendQuote(nil, id))
 }
 
 // storedClusterID ignores an unusable value, because an administrator can set any.
-func storedClusterID(b *Broker) (id string) {
+func (b *Broker) storedClusterID() (id string) {
 	const maxLength = 255
 	b.topo.RLock()
 	value := b.topo.globals[KafkaClusterIDParameter]

@@ -153,7 +153,7 @@ func (m *lossModel) survey() map[string]modelMessage {
 }
 
 func (m *lossModel) checkInventory(name string, browsed map[string]int) {
-	counted := QueueContents(m.find(name)).Messages.ByName()
+	counted := m.find(name).Contents().Messages.ByName()
 	m.require(maps.Equal(counted, browsed), "the inventory of %s is %v, but it has %v", name, counted, browsed)
 }
 

@@ -29,9 +29,9 @@ const (
 	oversizedShownMillis = 3600_000
 )
 
-// OversizedIn returns the message that obstructs a queue, or nil. A message of a stream and a skipped
+// Oversized returns the message that obstructs a queue, or nil. A message of a stream and a skipped
 // one are returned for an hour.
-func OversizedIn(q *Queue) *Oversized {
+func (q *Queue) Oversized() *Oversized {
 	o := q.oversized.Latest()
 	if o == nil {
 		return nil
@@ -46,12 +46,12 @@ func OversizedIn(q *Queue) *Oversized {
 		return nil
 	}
 	shown := *o
-	shown.Seq = shownPosition(q, o)
+	shown.Seq = q.shownPosition(o)
 	return &shown
 }
 
 // shownPosition returns the number that selects the message in a command. A crash shifts it.
-func shownPosition(q *Queue, o *Oversized) uint64 {
+func (q *Queue) shownPosition(o *Oversized) uint64 {
 	if q.IsStream() {
 		return o.Seq
 	}
@@ -71,21 +71,21 @@ func takeOversized(d *Delivery, e *queue.Entry) *Oversized {
 
 // suspectOversized is called for a delivery whose channel has closed. The second such end of a large
 // message's delivery is the only sign of a limit that the protocol cannot state.
-func suspectOversized(t *turn, q *Queue, c *Conn, e *queue.Entry) {
+func (q *Queue) suspectOversized(t *turn, c *Conn, e *queue.Entry) {
 	if e.Size >= suspectSize && e.Redelivered {
-		reportOversized(t, q, c, &Oversized{Excess: Excess{Size: int(e.Size)}, Seq: e.Seq})
+		q.reportOversized(t, c, &Oversized{Excess: Excess{Size: int(e.Size)}, Seq: e.Seq})
 	}
-	e.Oversized = e.Size >= suspectSize && isLastAttempt(q, e) // for diedOfSize
+	e.Oversized = e.Size >= suspectSize && q.isLastAttempt(e) // for diedOfSize
 }
 
-func isLastAttempt(q *Queue, e *queue.Entry) bool {
+func (q *Queue) isLastAttempt(e *queue.Entry) bool {
 	return q.DeliveryLimit() != queue.None && int64(e.Deliveries) >= q.DeliveryLimit()
 }
 
 // spareCompanions is called with the deliveries of a closed channel. The small messages that were
 // prefetched with a suspect fail as often as it does, and their delivery limit would drop them. So the
 // close counts only for the large ones, which leave the queue first.
-func spareCompanions(ch *Channel, left *unackedRing) {
+func (ch *Channel) spareCompanions(left *unackedRing) {
 	var suspected, repeated bool
 	// A client reads no further than the suspect, so few deliveries are unacknowledged before it.
 	for i := range min(left.End(), settleNow) {
@@ -103,7 +103,7 @@ func spareCompanions(ch *Channel, left *unackedRing) {
 		// A limit of 0 asks for at most one delivery.
 		atRisk := q != nil && e.Size < suspectSize && q.DeliveryLimit() > 0 && q.settings.Load().DeadLetterExchange == nil
 		// The first close with a large message usually has another cause, unless it follows another suspect.
-		if atRisk && (repeated || e.Uncounted > 0 || isLastAttempt(q, e)) && e.Uncounted < maxSpared && ch.closeCounts(s) {
+		if atRisk && (repeated || e.Uncounted > 0 || q.isLastAttempt(e)) && e.Uncounted < maxSpared && ch.closeCounts(s) {
 			e.Oversized = true
 			e.Uncounted++
 		}
@@ -138,14 +138,14 @@ func diedOfSize(d *deadItem) bool {
 
 // ReportOversized is for a session that delivers chunks, and so has no Delivery.Excess. Only the
 // connection's reader may call it.
-func ReportOversized(c *Consumer, o *Oversized) {
+func (c *Consumer) ReportOversized(o *Oversized) {
 	t := c.q.b.newTurn()
 	defer t.free()
-	reportOversized(t, c.q, c.ch.conn, o)
+	c.q.reportOversized(t, c.ch.conn, o)
 }
 
 // reportOversized records and logs a message. The Peer must not be locked.
-func reportOversized(t *turn, q *Queue, c *Conn, o *Oversized) {
+func (q *Queue) reportOversized(t *turn, c *Conn, o *Oversized) {
 	position, fix := "seq", "upgrade the client or raise its limit, or pause the queue and set the message aside with firemq ctl move --sequence"
 	if q.role == roleCursor {
 		q = q.cursor.source
@@ -155,7 +155,7 @@ func reportOversized(t *turn, q *Queue, c *Conn, o *Oversized) {
 	if !q.oversized.Record(*o, t.mono) || o.Skipped { // the session logs each skipped message
 		return
 	}
-	details := []any{"queue", q.name, "vhost", q.vhost, position, shownPosition(q, o), "size", o.Size, "protocol", o.Protocol, "peer", o.Connection, "user", o.User}
+	details := []any{"queue", q.name, "vhost", q.vhost, position, q.shownPosition(o), "size", o.Size, "protocol", o.Protocol, "peer", o.Connection, "user", o.User}
 	if o.Limit == "" {
 		q.b.log.Warn("message may be too large for its consumers, which disconnect while they have it; "+fix, details...)
 		return

@@ -93,10 +93,10 @@ func (b *Broker) listPolicies() (list []PolicyDef) {
 }
 
 // applyPolicies gives q the settings of its vhost's current policies. No lock is held.
-func (q *Queue) applyPolicies(v *VHost) { applyPoliciesUnless(q, v, nil) }
+func (q *Queue) applyPolicies(v *VHost) { q.applyPoliciesUnless(v, nil) }
 
 // applyPoliciesUnless is applyPolicies, unless postpone is set and returns true for the new settings.
-func applyPoliciesUnless(q *Queue, v *VHost, postpone func(*Queue, *effective) bool) (applied bool) {
+func (q *Queue) applyPoliciesUnless(v *VHost, postpone func(*Queue, *effective) bool) (applied bool) {
 	t := q.b.newTurn()
 	defer t.free()
 	q.b.topo.RLock() // so that the last of several concurrent changes wins

@@ -35,9 +35,9 @@ func (f *forecast) changePolicies(r *Review, v *VHost, changes []*catalog.Policy
 	for _, c := range changes {
 		future.policies.Apply(c)
 	}
-	exchanges, queues := affectedBy(f.b, v, changes)
+	exchanges, queues := f.b.affectedBy(v, changes)
 	f.changeExchanges(r, future, exchanges)
-	feeders := sync.OnceValue(func() []*Queue { return withWaitingMessages(f.b, v.name) })
+	feeders := sync.OnceValue(func() []*Queue { return f.b.withWaitingMessages(v.name) })
 	var pace pacer
 	for _, q := range queues { // all first, because one can be the dead-letter queue of another
 		f.settings[q] = future.settingsOf(q)
@@ -67,7 +67,7 @@ func (f *forecast) changeExchanges(r *Review, future *VHost, exchanges []Exchang
 		}
 		pace.count()
 	}
-	for _, q := range holders(f.b, future.name) {
+	for _, q := range f.b.holders(future.name) {
 		if e, affected := change.effectOn(q); affected {
 			e.Notes = append(e.Notes, effects[e.Name].Notes...)
 			effects[e.Name] = e
@@ -79,9 +79,9 @@ func (f *forecast) changeExchanges(r *Review, future *VHost, exchanges []Exchang
 }
 
 // withWaitingMessages lists the holders and queues with messages that are meant for another queue.
-func withWaitingMessages(b *Broker, vhost string) []*Queue {
-	return slices.DeleteFunc(append(holders(b, vhost), b.queuesOf(vhost)...), func(q *Queue) bool {
-		held := QueueContents(q).Messages
+func (b *Broker) withWaitingMessages(vhost string) []*Queue {
+	return slices.DeleteFunc(append(b.holders(vhost), b.queuesOf(vhost)...), func(q *Queue) bool {
+		held := q.Contents().Messages
 		return held[inventory.Held]+held[inventory.DeadLetters] == 0
 	})
 }
@@ -108,7 +108,7 @@ func notePolicies(e *Effect, before, after *Governing) {
 func (p *queueForecast) reconfigure(old *effective, feeders func() []*Queue) {
 	q, s := p.q, p.settings
 	notePolicies(&p.Effect, &old.Governing, &s.Governing)
-	held := QueueContents(q).Messages
+	held := q.Contents().Messages
 	if q.IsStream() {
 		settings, lost := q.stream.Preview(s.User, s.Operator)
 		p.Lost[inventory.Stored] += lost
@@ -118,7 +118,7 @@ func (p *queueForecast) reconfigure(old *effective, feeders func() []*Queue) {
 		}
 		return
 	}
-	if shrinks(q, s) {
+	if q.shrinks(s) {
 		p.startTrial()
 	}
 	// Retained dead letters get one last attempt under the new settings.
@@ -166,7 +166,7 @@ func (p *queueForecast) receiveWaiting(feeders []*Queue, unblocks bool) (later i
 		if !p.f.feeds(q, cmp.Or(p.f.settings[q], q.settings.Load()), p.q) {
 			continue
 		}
-		counts, held := q.Counts(), QueueContents(q).Messages
+		counts, held := q.Counts(), q.Contents().Messages
 		later += held[inventory.Held] + held[inventory.DeadLetters]
 		for i := 0; unblocks && i < counts.DeadLetters; i++ {
 			p.enqueue(new(message.Attributes), int(counts.DeadLetterBytes)/counts.DeadLetters, queue.Source{})

@@ -45,7 +45,7 @@ func (u *PolicyUpdate) Put(d PolicyDef) *Error {
 	if d.SetsOffloading() && !u.Imported {
 		// A stored policy can still be edited after the bucket has been removed.
 		stored := u.b.Policy(d.VHost, d.Name, d.Operator).SetsOffloading()
-		err = cmp.Or(policy.CheckOffloading(nil, d.Definition, stored || HasBucket(u.b)), err)
+		err = cmp.Or(policy.CheckOffloading(nil, d.Definition, stored || u.b.HasBucket()), err)
 	}
 	if federates(d.Policy) {
 		err = cmp.Or(u.b.requireFormat(dataformat.Federation), err)
@@ -124,7 +124,7 @@ func (u *PolicyUpdate) Apply() {
 	b := u.b
 	var p pacer
 	for v, changes := range u.existingVHosts {
-		exchanges, queues := affectedBy(b, v, changes)
+		exchanges, queues := b.affectedBy(v, changes)
 		for _, ref := range exchanges {
 			b.topo.Lock()
 			if v.exchanges[ref.Name()] == ref.x {
@@ -136,7 +136,7 @@ func (u *PolicyUpdate) Apply() {
 		// Queues that shrink come last, so that their dead letters meet the new limits of the others.
 		var shrinking []*Queue
 		for _, q := range queues {
-			applied := applyPoliciesUnless(q, v, shrinks)
+			applied := q.applyPoliciesUnless(v, (*Queue).shrinks)
 			if !applied {
 				shrinking = append(shrinking, q)
 			}
@@ -165,7 +165,7 @@ func (u *PolicyUpdate) existingVHosts(yield func(*VHost, []*catalog.PolicyChange
 }
 
 // affectedBy lists the objects whose policies the changes can alter.
-func affectedBy(b *Broker, v *VHost, changes []*catalog.PolicyChange) (exchanges []ExchangeRef, queues []*Queue) {
+func (b *Broker) affectedBy(v *VHost, changes []*catalog.PolicyChange) (exchanges []ExchangeRef, queues []*Queue) {
 	var p pacer
 	affected := func(g *Governing, t policy.Target, name string) bool {
 		p.count()

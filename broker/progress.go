@@ -15,8 +15,8 @@ type Progress struct {
 	RequeuedFor time.Duration // from the queue's first recent requeue to its last
 }
 
-// ProgressOf does not read the disk. Any goroutine may call it.
-func ProgressOf(q *Queue) Progress {
+// Progress does not read the disk. Any goroutine may call it.
+func (q *Queue) Progress() Progress {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	mono := q.b.mono()

@@ -23,8 +23,8 @@ type Review struct {
 // Attach subjects the next purge, deletion or transfer of a connection to the review.
 func (r *Review) Attach(c *Conn) { c.review = r }
 
-// ReviewOf returns the attached review, or nil.
-func ReviewOf(c *Conn) *Review { return c.review }
+// AttachedReview returns the attached review, or nil.
+func (c *Conn) AttachedReview() *Review { return c.review }
 
 // Approve adds the last effects. The action must end with the error, unless that is nil.
 func (r *Review) Approve(effects ...Effect) *Error {
@@ -58,7 +58,7 @@ func (r *Review) approvePurge(q *Queue) *Error {
 	if r == nil {
 		return nil
 	}
-	all := contents(q)
+	all := q.contents()
 	e := Effect{Object: all.Object, Lost: all.Messages.Waiting()}
 	if n := all.Messages[inventory.Unacked]; n > 0 {
 		e.Note("It keeps %s that consumers have not acknowledged.", inventory.Messages(n))
@@ -72,7 +72,7 @@ func (r *Review) addVHost(b *Broker, name string) {
 		return
 	}
 	r.Add(Effect{Object: Object{Kind: inventory.VHost, VHost: name, Name: name}, Deleted: true})
-	for c := range VHostContents(b, name) {
+	for c := range b.VHostContents(name) {
 		r.Add(Effect{Object: c.Object, Deleted: c.Kind != inventory.MQTTTopics, Lost: c.Messages})
 	}
 }
@@ -82,14 +82,14 @@ func (r *Review) addExchange(c *Conn, name string, partitions ...string) {
 	if r == nil {
 		return
 	}
-	e := ExchangeContents(c.b, c.vhost.name, name).Deletion()
+	e := c.b.ExchangeContents(c.vhost.name, name).Deletion()
 	if e.Lost.Total() > 0 {
 		e.Note("They are dropped when they are due, unless the exchange is declared and bound again.")
 	}
 	r.Add(e)
 	for _, partition := range slices.Compact(slices.Sorted(slices.Values(partitions))) {
 		if q, exists := c.b.Queue(c.vhost.name, partition); exists && q.IsStream() {
-			r.Add(QueueContents(q).Deletion())
+			r.Add(q.Contents().Deletion())
 		}
 	}
 	r.addStranded(c.b, c.vhost.name, routeChange{exchange: name, queues: partitions})

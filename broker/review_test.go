@@ -36,7 +36,7 @@ func (n *testNode) expectInventory(queue, want string) {
 	q, _ := n.b.Queue("/", queue)
 	must.Eventually(n.t, want+" in "+queue, func() bool {
 		n.elapse(1)
-		return QueueContents(q).Messages.String() == want
+		return q.Contents().Messages.String() == want
 	})
 }
 

@@ -299,7 +299,7 @@ func (ch *Channel) conclude(t *turn, s *slot, verb Verb, requeue bool) {
 	case requeue:
 		s.Entry.Oversized = false
 		if verb == verbClose {
-			suspectOversized(t, q, ch.conn, &s.Entry)
+			q.suspectOversized(t, ch.conn, &s.Entry)
 		}
 		delayed := q.requeue(t, s.Consumer, &s.Entry, verb)
 		if !delayed && !ch.conn.info.Internal { // the management API requeues the messages that it shows
@@ -325,7 +325,7 @@ func (q *Queue) served(t *turn) {
 
 // giveBack requeues what a channel held that is closed: all of a queue at once, as RabbitMQ does.
 func (ch *Channel) giveBack(t *turn, left unackedRing) {
-	spareCompanions(ch, &left)
+	ch.spareCompanions(&left)
 	if left.Len() > settleNow {
 		ch.settleAll(t, settleAll{left: left, verb: verbClose, requeue: true}, settleNow)
 		return

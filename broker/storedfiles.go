@@ -3,4 +3,4 @@ package broker
 import "github.com/firemq/firemq/broker/internal/store"
 
 // StoredFiles lets package datadir copy the segments of a running broker, which must have a journal.
-func StoredFiles(b *Broker) store.Files { return store.FilesOf(b.store) }
+func (b *Broker) StoredFiles() store.Files { return store.FilesOf(b.store) }

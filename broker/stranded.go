@@ -18,7 +18,7 @@ func (r *Review) addStranded(b *Broker, vhost string, change routeChange) {
 	if r == nil {
 		return
 	}
-	for _, q := range holders(b, vhost) {
+	for _, q := range b.holders(vhost) {
 		if e, affected := change.effectOn(q); affected {
 			r.Add(e)
 		}
@@ -26,7 +26,7 @@ func (r *Review) addStranded(b *Broker, vhost string, change routeChange) {
 }
 
 func (c *routeChange) effectOn(holder *Queue) (e Effect, affected bool) {
-	held := QueueContents(holder)
+	held := holder.Contents()
 	e.Object = held.Object
 	n := held.Messages.Total()
 	if n == 0 || held.Name == c.exchange {

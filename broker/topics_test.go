@@ -352,9 +352,9 @@ func TestTopicsDuringARollingUpgrade(t *testing.T) {
 		restart()
 		n.expectTopics("t[t t-1 t-2]")
 
-		early := HasUnloggedTopics(n.b)
+		early := n.b.HasUnloggedTopics()
 		n.format.Store(dataformat.TopicLists)
-		if early || !HasUnloggedTopics(n.b) {
+		if early || !n.b.HasUnloggedTopics() {
 			n.t.Error("a stop must save the lists after the upgrade, and only then")
 		}
 		n.deleteStream("t-1")

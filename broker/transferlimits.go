@@ -33,7 +33,7 @@ func (x *transfer) admit(q *Queue, hasRoom bool) *Error {
 func (x *transfer) admitNow(q *Queue, m *message.Message) *Error {
 	s, size := q.settings.Load(), len(m.Body())
 	switch {
-	case !isBounded(q, s):
+	case !q.isBounded(s):
 		return nil
 	case s.Config.Overflow == queue.DropHead: // a consumer's room does not count, because it may leave
 		return x.admit(q, q.sm.HasRoom(&s.Config, 1, int64(size)))
@@ -57,7 +57,7 @@ func (x *transfer) admitAll(p *picked) (e *Error) {
 func needsSingles(queues []*Queue) bool {
 	return slices.ContainsFunc(queues, func(q *Queue) bool {
 		s := q.settings.Load()
-		return isBounded(q, s) && (len(queues) > 1 || s.Config.MessageTTL == 0)
+		return q.isBounded(s) && (len(queues) > 1 || s.Config.MessageTTL == 0)
 	})
 }
 
@@ -78,7 +78,7 @@ func (x *transfer) preview(m *Browsed, pick *picked) {
 	f, queues := x.forecast, pick.to
 	var e *Error
 	for _, q := range queues {
-		if p := f.of(q); isBounded(q, p.settings) {
+		if p := f.of(q); q.isBounded(p.settings) {
 			e = cmp.Or(e, x.admit(q, p.hasRoom(m.Size)))
 		}
 	}
@@ -108,7 +108,7 @@ func (x *transfer) endPreview(r *Review) *Error {
 	} else if x.Deed != Copy {
 		source.Note("It passes on %s.", inventory.Messages(x.result.Done))
 	}
-	others := QueueContents(x.from).Messages
+	others := x.from.Contents().Messages
 	others[inventory.Ready] = 0
 	if others.Total() > 0 {
 		source.Note("The action skips its messages that are not ready (%s).", others)

@@ -20,7 +20,7 @@ func groupDeadLetters(r *request) error {
 	}
 	a.Limit = a.Scan
 	return r.act(func(c *broker.Conn) error {
-		causes, notReady, e := broker.DeadLetterCauses(c, a)
+		causes, notReady, e := c.DeadLetterCauses(a)
 		if e != nil {
 			return refusal(e)
 		}

@@ -14,7 +14,7 @@ import (
 // guard returns nil if no ACL applies to the user. None applies to the admin socket, so that a wrong
 // Deny can always be removed.
 func (r *request) guard(vhost string) *broker.ACLGuard {
-	acls := broker.ACLsOf(r.s.opt.Broker, vhost)
+	acls := r.s.opt.Broker.ACLs(vhost)
 	if acls == nil || r.user == owner {
 		return nil
 	}
@@ -52,7 +52,7 @@ func (r *request) hidesTopic(vhost, name string) bool {
 // hasDeniedTopics decides actions that continue without the user, so it ignores the hosts of ACLs. For
 // an administrator it also ignores User:*, because nobody could manage the vhost otherwise.
 func (r *request) hasDeniedTopics(vhost string) bool {
-	acls := broker.ACLsOf(r.s.opt.Broker, vhost)
+	acls := r.s.opt.Broker.ACLs(vhost)
 	if acls == nil || r.user == owner {
 		return false
 	}

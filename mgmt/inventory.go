@@ -11,11 +11,11 @@ func getQueueInventory(r *request) error {
 	if err != nil {
 		return err
 	}
-	return r.ok(contentsOf(broker.QueueContents(q)))
+	return r.ok(contentsOf(q.Contents()))
 }
 
 func getExchangeInventory(r *request) error {
-	c := broker.ExchangeContents(r.s.opt.Broker, r.vars["vhost"], exchangeSegment(r.vars["exchange"]))
+	c := r.s.opt.Broker.ExchangeContents(r.vars["vhost"], exchangeSegment(r.vars["exchange"]))
 	_, err := r.exchangeOf()
 	if err != nil && c.Messages.Total() == 0 { // a deleted exchange keeps its messages until they are due
 		return err
@@ -28,7 +28,7 @@ func getVHostInventory(r *request) error {
 	vhost := api.Contents{Object: api.Object{Type: "vhost", VHost: name, Name: name}}
 	var all broker.Inventory
 	guard := r.guard(name)
-	for c := range broker.VHostContents(r.s.opt.Broker, name) {
+	for c := range r.s.opt.Broker.VHostContents(name) {
 		if c.Messages.Total() > 0 && guard.Check(acl.Describe, broker.ACLObject{Name: c.Name}) == nil {
 			all.Add(c.Messages)
 			vhost.Objects = append(vhost.Objects, contentsOf(c))

@@ -37,7 +37,7 @@ func listKafkaACLs(r *request) error {
 
 // kafkaACLs applies a Deny on the cluster, as the Kafka protocol does.
 func (r *request) kafkaACLs(vhost string, op acl.Operation) (*broker.ACLs, error) {
-	acls := broker.ACLsOf(r.s.opt.Broker, vhost)
+	acls := r.s.opt.Broker.ACLs(vhost)
 	if acls == nil {
 		return nil, errVHostMissing
 	}

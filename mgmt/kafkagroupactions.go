@@ -82,7 +82,7 @@ func (r *request) changeKafkaState(op acl.Operation, resource acl.Resource, chan
 	}
 	var state *broker.State
 	err := r.act(func(c *broker.Conn) error {
-		if e := broker.RightsOf(c).Admit(r.s.kafkaRequest(op, resource, r.vars["name"])); e != nil {
+		if e := c.Rights().Admit(r.s.kafkaRequest(op, resource, r.vars["name"])); e != nil {
 			return refusal(e)
 		}
 		state = new(c.State())
@@ -161,7 +161,7 @@ func (r *request) partitionsOf(c *broker.Conn, topics []string, b body) (found [
 	}
 	for _, name := range topics {
 		// This precedes every error that reveals whether the topic exists.
-		if e := broker.RightsOf(c).Admit(r.s.kafkaRequest(acl.Read, acl.Topic, name)); e != nil {
+		if e := c.Rights().Admit(r.s.kafkaRequest(acl.Read, acl.Topic, name)); e != nil {
 			return nil, refusal(e)
 		}
 		t := c.KafkaTopic(name)
@@ -175,7 +175,7 @@ func (r *request) partitionsOf(c *broker.Conn, topics []string, b body) (found [
 			if stream == nil || single && i != only {
 				continue
 			}
-			if e := broker.RightsOf(c).AdmitPartition(acl.Read, stream.Name(), t.Foreign(i)); e != nil {
+			if e := c.Rights().AdmitPartition(acl.Read, stream.Name(), t.Foreign(i)); e != nil {
 				return nil, refusal(e)
 			}
 			found = append(found, kafka.GroupOffset{Partition: kafka.GroupPartition{Topic: name, Index: int32(i)}, Stream: stream})

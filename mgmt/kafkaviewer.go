@@ -36,7 +36,7 @@ func (v *kafkaViewer) sees(resource acl.Resource, name string) bool {
 	if v.conn == nil {
 		return !v.guard.Decide(resource, name).Denied.Has(acl.Describe)
 	}
-	return broker.RightsOf(v.conn).Admits(v.s.kafkaRequest(acl.Describe, resource, name))
+	return v.conn.Rights().Admits(v.s.kafkaRequest(acl.Describe, resource, name))
 }
 
 func (v *kafkaViewer) seesGroup(id string) bool { return v.sees(acl.Group, id) }

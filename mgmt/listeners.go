@@ -42,7 +42,7 @@ func (r *request) connectTo(vhost string) (*broker.Conn, *broker.Error) {
 	if r.user == owner {
 		return r.s.opt.Broker.Administer(vhost)
 	}
-	return broker.ActFrom(r.s.opt.Broker, broker.UserOf(r.user), vhost, r.client())
+	return r.s.opt.Broker.ActFrom(broker.UserOf(r.user), vhost, r.client())
 }
 
 // creator names the user who gets all permissions in a new vhost, or "" for nobody. The commands

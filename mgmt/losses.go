@@ -1,7 +1,5 @@
 package mgmt
 
-import "github.com/firemq/firemq/broker"
-
 // deleteLosses acknowledges the losses behind the findings journal-damaged, messages-corrupt and
 // offload-objects-lost.
 func deleteLosses(r *request) error {
@@ -13,7 +11,7 @@ func deleteLosses(r *request) error {
 			return r.unavailable("cannot acknowledge the losses: " + err.Error())
 		}
 	}
-	broker.AcknowledgeCorrupt(r.s.opt.Broker)
+	r.s.opt.Broker.AcknowledgeCorrupt()
 	return r.ok(map[string]int{"acknowledged": n})
 }
 

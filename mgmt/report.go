@@ -289,7 +289,7 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 		return
 	}
 	by, window := d.s.sampler.Change(q, v, monotonic.MillisAt(d.now))
-	progress := broker.ProgressOf(q)
+	progress := q.Progress()
 	if d.requeues(v, progress, by) || v.Ready == 0 {
 		return
 	}

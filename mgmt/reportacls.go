@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/acl"
 	"github.com/firemq/firemq/mgmt/api"
 )
@@ -48,7 +47,7 @@ func (d *doctor) doubtfulDenies(vhosts []string) {
 	denies := acl.Everything()
 	denies.Permission = acl.Deny
 	for _, vhost := range vhosts {
-		acls := broker.ACLsOf(d.s.opt.Broker, vhost)
+		acls := d.s.opt.Broker.ACLs(vhost)
 		if acls == nil {
 			continue
 		}

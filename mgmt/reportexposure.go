@@ -49,7 +49,7 @@ var deniedBy = [...]acl.Operation{auth.Read: acl.Read, auth.Write: acl.Write, au
 
 func (d *doctor) exposure(p *auth.Permission, access *auth.Access, topics []*broker.KafkaTopic, thorough bool) {
 	const defaultExchange = "amq.default"
-	acls := broker.ACLsOf(d.s.opt.Broker, p.VHost)
+	acls := d.s.opt.Broker.ACLs(p.VHost)
 	if acls == nil {
 		return
 	}

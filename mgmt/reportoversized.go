@@ -10,7 +10,7 @@ import (
 // oversized reports a message that is too large for a consumer. It returns true if that explains
 // why the queue's messages wait.
 func (d *doctor) oversized(q *broker.Queue, v *broker.QueueView) (blocks bool) {
-	o := broker.OversizedIn(q)
+	o := q.Oversized()
 	if o == nil {
 		return false
 	}

@@ -55,7 +55,7 @@ func republish(r *request) error {
 				return nil, err
 			}
 		}
-		return broker.NewEditedCopy(c, original, props, exchangeSegment(exchange), key, payload), nil
+		return c.NewEditedCopy(original, props, exchangeSegment(exchange), key, payload), nil
 	})
 }
 

@@ -116,7 +116,7 @@ func putVHost(r *request) error {
 }
 
 func deleteVHost(r *request) error {
-	e := broker.DeleteVHost(r.s.opt.Broker, r.vars["vhost"], r.review)
+	e := r.s.opt.Broker.DeleteVHostWithReview(r.vars["vhost"], r.review)
 	switch {
 	case e == nil:
 		return r.done(false)

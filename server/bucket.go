@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/bucket"
 	"github.com/firemq/firemq/internal/cluster"
@@ -59,7 +58,7 @@ func (c *continuousBackup) start(in *instance, now func() time.Time) {
 		FS: in.dir.FS, OwnerFile: filepath.Join(in.dir.Path, backup.OwnerFile),
 		Interval: c.interval, Keep: c.keep, NoSync: c.s.opt.NoSync,
 		DiskLow: c.diskLow, Now: now, Log: c.s.part("bucket"),
-		Offloading: points.Offloading{Tier: in.dir.Tier, Segments: broker.StoredFiles(in.broker).Streams(), Shortage: c.diskShortage},
+		Offloading: points.Offloading{Tier: in.dir.Tier, Segments: in.broker.StoredFiles().Streams(), Shortage: c.diskShortage},
 	}))
 }
 

@@ -112,7 +112,7 @@ func (s *Server) provision(in *instance, imports bool, failed <-chan struct{}) e
 		}
 	}
 	if s.opt.Kafka.enabled() {
-		broker.StoreKafkaClusterID(b, fresh)
+		b.StoreKafkaClusterID(fresh)
 	}
 	// The users of Rules.NewVHosts do not replace the default user, but imported ones do.
 	_, exists := b.Users().User(s.opt.DefaultUser)

@@ -173,6 +173,6 @@ func (s *saver) stop() error {
 func (s *saver) outdated() bool {
 	return s.pending.Load() ||
 		s.userEpoch != s.b.Users().Epoch() || // an embedding program can omit UsersChanged
-		broker.HasUnloggedTopics(s.b) ||
+		s.b.HasUnloggedTopics() ||
 		!s.dir.Intact() // the broker may have the only good copy
 }

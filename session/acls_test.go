@@ -4,13 +4,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/acl"
 )
 
 // addACL covers the topic s and the user guest.
 func (s *scene) addACL(permission acl.Permission, op acl.Operation) {
-	_, e := broker.ACLsOf(s.broker, "/").Create([]*acl.ACL{{
+	_, e := s.broker.ACLs("/").Create([]*acl.ACL{{
 		Resource: acl.Topic, Name: "s", Pattern: acl.Literal, Principal: "User:guest", Host: "127.0.0.1", Operation: op, Permission: permission,
 	}})
 	s.must(e)

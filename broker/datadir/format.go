@@ -64,7 +64,7 @@ func (d *Dir) enableACLs() error {
 
 // markRecoveredACLs covers the ACLs of an edited definitions.json, and a node.json that was lost.
 func (d *Dir) markRecoveredACLs(b *broker.Broker) error {
-	hasACLs := func(vhost string) bool { return broker.ACLsOf(b, vhost).Len() > 0 }
+	hasACLs := func(vhost string) bool { return b.ACLs(vhost).Len() > 0 }
 	if !slices.ContainsFunc(b.VHosts(), hasACLs) {
 		return nil
 	}

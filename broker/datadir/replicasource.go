@@ -5,7 +5,6 @@ import (
 	"io"
 	"path"
 
-	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/cluster/replica"
 	"github.com/firemq/firemq/internal/offload"
@@ -41,7 +40,7 @@ func (s *backupSource) captureReplica(fsys *replica.FS) (backup.Capture, error) 
 }
 
 func (c *replicaCapture) AwaitCommit(ctx context.Context) error {
-	return broker.StoredFiles(c.broker).AwaitCommit(ctx)
+	return c.broker.StoredFiles().AwaitCommit(ctx)
 }
 
 func (c *replicaCapture) Read(f backup.File, from, to int64, w io.Writer) error {

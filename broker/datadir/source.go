@@ -33,7 +33,7 @@ type backupSource struct {
 
 func (s *backupSource) Revision() uint64 {
 	_, offloads := s.dir.Tier.Index.Head()
-	return broker.StoredFiles(s.broker).Committed() + s.dir.saves.Load() + offloads
+	return s.broker.StoredFiles().Committed() + s.dir.saves.Load() + offloads
 }
 
 func (s *backupSource) Capture() (backup.Capture, error) {
@@ -48,7 +48,7 @@ func (s *backupSource) Capture() (backup.Capture, error) {
 	}
 	defer l.unpinAll()
 	c := &localCapture{pinned: newPinned(s.broker), listing: l}
-	stored := broker.StoredFiles(s.broker)
+	stored := s.broker.StoredFiles()
 	for _, f := range l.files {
 		switch {
 		case !f.Segment:

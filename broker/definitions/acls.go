@@ -82,7 +82,7 @@ func (f *file) acls(s *broker.Snapshot) error {
 
 // exportACLs names the vhost with label.
 func exportACLs(b *broker.Broker, vhost, label string) []api.KafkaACL {
-	acls := broker.ACLsOf(b, vhost)
+	acls := b.ACLs(vhost)
 	if acls == nil {
 		return nil
 	}
@@ -107,7 +107,7 @@ func (m *importer) readACL(b jsonobject.Object) {
 
 func (m *importer) createACLs() error {
 	for _, vhost := range slices.Sorted(maps.Keys(m.acls)) {
-		acls := broker.ACLsOf(m.b, vhost)
+		acls := m.b.ACLs(vhost)
 		if acls == nil {
 			return fmt.Errorf("cannot import Kafka ACLs: vhost '%s' has been deleted", vhost)
 		}

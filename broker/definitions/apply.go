@@ -27,7 +27,7 @@ func (m *importer) apply(policies *broker.PolicyUpdate, r *broker.Review) error 
 		return e
 	}
 	if len(m.acls) > 0 {
-		if e := broker.EnableACLs(m.b); e != nil {
+		if e := m.b.EnableACLs(); e != nil {
 			return e
 		}
 	}

@@ -437,7 +437,7 @@ func (m *importer) readPolicy(b, value jsonobject.Object, operator bool) {
 	if p.RabbitMQSemantics() && p.LimitsClassicQueues() && m.b.Extensions() {
 		m.notes = append(m.notes, what+" has delivery-limit and, as in RabbitMQ, does not apply to classic queues")
 	}
-	if err := policy.CheckOffloading(nil, p.Definition, broker.HasBucket(m.b)); err != nil {
+	if err := policy.CheckOffloading(nil, p.Definition, m.b.HasBucket()); err != nil {
 		m.warn("%s has a key without effect: %v", what, err)
 	}
 	m.policies = append(m.policies, broker.PolicyDef{VHost: vhost, Operator: operator, Policy: p})

@@ -125,7 +125,7 @@ func (m *importer) readQueue(b jsonobject.Object) {
 		m.fault("queue '%s' in vhost '%s': %s", name, vhost, bad.Text)
 		return
 	}
-	if err := policy.CheckOffloading(d.Args, nil, broker.HasBucket(m.b)); err != nil {
+	if err := policy.CheckOffloading(d.Args, nil, m.b.HasBucket()); err != nil {
 		m.warn("queue '%s' in vhost '%s' has an argument without effect: %v", name, vhost, err)
 	}
 	m.queues = append(m.queues, inVHost[broker.QueueDeclare]{vhost, d})

@@ -132,7 +132,7 @@ func (s *simBroker) options(store bucket.Store) *Options {
 	return &Options{
 		Store: store, Source: s.dir.BackupSource(s.b, &s.saving), FS: s.dir.FS, OwnerFile: testOwnerFile, Keep: testKeep,
 		DiskLow: func() bool { return false }, Now: time.Now, Log: slog.New(slog.DiscardHandler),
-		Offloading: Offloading{Tier: s.dir.Tier, Segments: broker.StoredFiles(s.b).Streams(), Shortage: func() int64 { return 0 }},
+		Offloading: Offloading{Tier: s.dir.Tier, Segments: s.b.StoredFiles().Streams(), Shortage: func() int64 { return 0 }},
 	}
 }
 

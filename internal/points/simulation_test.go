@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/bucket/buckettest"
 	"github.com/firemq/firemq/internal/must"
@@ -120,7 +119,7 @@ func (sim *simulation) writePoint(b *simBroker, s *session) {
 
 // offload closes a segment, and runs a round beside transactions.
 func (sim *simulation) offload(b *simBroker, s *session) {
-	t, streams := sim.t, broker.StoredFiles(b.b).Streams()
+	t, streams := sim.t, b.b.StoredFiles().Streams()
 	b.transact(30_000)
 	b.transact(0)
 	streams.FlushAll()

@@ -22,7 +22,7 @@ func (s *Session) describeCluster(r *kmsg.DescribeClusterRequest) {
 		return
 	}
 	view := s.view()
-	result.ClusterID, result.ControllerID = broker.KafkaClusterID(s.b), view.leader().NodeID
+	result.ClusterID, result.ControllerID = s.b.KafkaClusterID(), view.leader().NodeID
 	for _, b := range view.brokers {
 		result.Brokers = append(result.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: b.NodeID, Host: b.Host, Port: b.Port})
 	}

@@ -6,8 +6,6 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/firemq/firemq/broker"
 )
 
 // soleBrokerID is the ID of a standalone broker, and of a cluster that a client sees as one broker.
@@ -56,7 +54,7 @@ func (s *Session) view() (v clusterView) {
 		members = s.opt.Members()
 	}
 	v.members = members
-	v.hasFactors = len(members) > 1 && broker.CheckKafka44(s.b) == nil
+	v.hasFactors = len(members) > 1 && s.b.CheckKafka44() == nil
 	entry := Member{Name: s.opt.EntryNode}
 	for _, m := range addressed(members, entry.Name, s.reachedHost, s.reachedPort) {
 		if m.Accepting {

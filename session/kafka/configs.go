@@ -55,7 +55,7 @@ func (s *Session) brokerConfigs(withSynonyms bool) []config {
 		newConfig("default.replication.factor", strconv.Itoa(s.nodes()), kmsg.ConfigTypeInt),
 		newConfig("delete.topic.enable", "true", kmsg.ConfigTypeBoolean),
 		newConfig("num.partitions", strconv.Itoa(s.opt.Partitions), kmsg.ConfigTypeInt),
-		newConfig("remote.log.storage.system.enable", strconv.FormatBool(broker.HasBucket(s.b)), kmsg.ConfigTypeBoolean),
+		newConfig("remote.log.storage.system.enable", strconv.FormatBool(s.b.HasBucket()), kmsg.ConfigTypeBoolean),
 	}
 	list = append(list, s.coordinatorConfigs()...)
 	for i := range settings {

@@ -40,7 +40,7 @@ func (b *slowBucket) Get(_ context.Context, key string, offset, _ int64, read fu
 }
 
 func (b *slowBucket) offloadAll(s *scene, disk vfs.FS) {
-	streams := broker.StoredFiles(s.broker).Streams()
+	streams := s.broker.StoredFiles().Streams()
 	streams.FlushAll()
 	time.Sleep(2 * time.Second) // the clock is fake
 	var files []offload.File

@@ -179,7 +179,7 @@ func (s *Session) respondMetadata(r *kmsg.MetadataRequest, topics []*broker.Kafk
 	if r.IncludeClusterAuthorizedOperations {
 		result.AuthorizedOperations = s.clusterOperations()
 	}
-	result.Brokers, result.ClusterID, result.ControllerID = view.brokers, new(broker.KafkaClusterID(s.b)), view.leader().NodeID
+	result.Brokers, result.ClusterID, result.ControllerID = view.brokers, new(s.b.KafkaClusterID()), view.leader().NodeID
 	items := len(topics)
 	for _, t := range topics {
 		if t != nil {

@@ -51,11 +51,11 @@ func (s *Session) onID(kind *idKind, id string, op acl.Operation) broker.KafkaRe
 	return q
 }
 
-func (s *Session) admits(q broker.KafkaRequest) bool { return broker.RightsOf(s.conn).Admits(q) }
+func (s *Session) admits(q broker.KafkaRequest) bool { return s.conn.Rights().Admits(q) }
 
 // decide applies only the ACLs.
 func (s *Session) decide(resource acl.Resource, name string) acl.Decision {
-	return broker.RightsOf(s.conn).Guard().Decide(resource, name)
+	return s.conn.Rights().Guard().Decide(resource, name)
 }
 
 // mayUse decides an operation on a topic without logging a refusal.
@@ -63,12 +63,12 @@ func (s *Session) mayUse(topic string, op acl.Operation) bool { return s.admits(
 
 // checkTopic is mayUse with a logged error.
 func (s *Session) checkTopic(topic string, op acl.Operation) *wire.Error {
-	return s.topicError(broker.RightsOf(s.conn).Admit(onTopic(topic, op)))
+	return s.topicError(s.conn.Rights().Admit(onTopic(topic, op)))
 }
 
 // checkPartition requires that the operation is permitted on the topic.
 func (s *Session) checkPartition(t *broker.KafkaTopic, index int, op acl.Operation) *broker.Error {
-	return broker.RightsOf(s.conn).AdmitPartition(op, t.Streams[index], t.Foreign(index))
+	return s.conn.Rights().AdmitPartition(op, t.Streams[index], t.Foreign(index))
 }
 
 // checkID decides an operation on a group or a transactional ID. Otherwise any user could take the
@@ -77,7 +77,7 @@ func (s *Session) checkID(kind *idKind, id string, op acl.Operation) *wire.Error
 	if len(id) > message.MaxName {
 		return wire.Errorf(kind.tooLong, "the name of a %s can have at most %d bytes", kind.noun, message.MaxName)
 	}
-	if e := broker.RightsOf(s.conn).Admit(s.onID(kind, id, op)); e != nil {
+	if e := s.conn.Rights().Admit(s.onID(kind, id, op)); e != nil {
 		return &wire.Error{Code: kind.refused, Text: e.Text}
 	}
 	return nil
@@ -93,7 +93,7 @@ func (s *Session) checkCoordinator(kind *idKind, id string) *wire.Error {
 
 // hasPermissions is false if only ACLs have opened the vhost. Such a user has exactly Kafka's rights.
 func (s *Session) hasPermissions() bool {
-	rights := broker.RightsOf(s.conn)
+	rights := s.conn.Rights()
 	return !rights.Guard().OpensVHost() || rights.Grants(auth.Operation{Resource: auth.VHost})
 }
 
@@ -106,13 +106,13 @@ const (
 
 func (s *Session) mayOnCluster(op acl.Operation, tag string) bool {
 	tagged := tag == anyTag || s.conn.HasTag(tag) || s.conn.HasTag(administratorTag)
-	return broker.RightsOf(s.conn).AdmitsOnCluster(op, tagged && s.hasPermissions())
+	return s.conn.Rights().AdmitsOnCluster(op, tagged && s.hasPermissions())
 }
 
 // allowedOnCluster reports whether an ACL admits the operation. In Kafka, that replaces some checks of
 // topics and groups.
 func (s *Session) allowedOnCluster(op acl.Operation) bool {
-	return broker.RightsOf(s.conn).AdmitsOnCluster(op, false)
+	return s.conn.Rights().AdmitsOnCluster(op, false)
 }
 
 // checkCluster is mayOnCluster with a logged error.

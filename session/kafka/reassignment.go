@@ -67,7 +67,7 @@ func (a *reassignment) plan(name string, p *kmsg.AlterPartitionAssignmentsReques
 	case !a.result.AllowReplicationFactorChange:
 		return errFactorChange
 	}
-	if err := broker.CheckKafka44(a.s.b); err != nil {
+	if err := a.s.b.CheckKafka44(); err != nil {
 		return wire.Errorf(wire.InvalidReplicaAssignment, "cannot change the replication factor: %v", err)
 	}
 	if len(a.factors) == 0 { // the change fails if this topic has been replaced since
@@ -87,7 +87,7 @@ func (a *reassignment) apply() {
 		value := strconv.Itoa(factor)
 		byValue[value] = append(byValue[value], q)
 	}
-	a.s.changeTopic(broker.PlanAlterKafkaPartitions(a.s.conn, a.topic, factorArgument, byValue), func(e *wire.Error) {
+	a.s.changeTopic(a.s.conn.PlanAlterKafkaPartitions(a.topic, factorArgument, byValue), func(e *wire.Error) {
 		for i := range a.results {
 			a.report(i, e)
 		}

@@ -32,7 +32,7 @@ func (s *Session) tieredValue(t topicSettings, c *setting) string {
 		return ""
 	}
 	o := t.stream.Offloading(nil)
-	active := o.Enabled && policy.OffloadingObstacle(broker.HasBucket(s.b), s.compacts(t)) == nil
+	active := o.Enabled && policy.OffloadingObstacle(s.b.HasBucket(), s.compacts(t)) == nil
 	switch {
 	case c.name == remoteStorage:
 		return strconv.FormatBool(active || t.offloaded)
@@ -93,7 +93,7 @@ func (p *configPlan) changes(names ...string) bool {
 }
 
 func (p *configPlan) checkObstacles(wasEnabled bool) *wire.Error {
-	err := policy.OffloadingObstacle(wasEnabled || broker.HasBucket(p.s.b), p.result(cleanupPolicy) != "delete")
+	err := policy.OffloadingObstacle(wasEnabled || p.s.b.HasBucket(), p.result(cleanupPolicy) != "delete")
 	if err != nil && p.changes(remoteStorage, cleanupPolicy) {
 		return wire.Errorf(wire.InvalidConfig, "the topic cannot have %s=true: %v", remoteStorage, err)
 	}

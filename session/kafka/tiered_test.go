@@ -33,7 +33,7 @@ func playTiered(t *testing.T, journal string, test func(*scene, *client)) {
 func (c *client) produceAndOffload(shortage int64) int {
 	c.produceOne(one(0))
 	c.wait(time.Minute)
-	streams := broker.StoredFiles(c.s.broker).Streams()
+	streams := c.s.broker.StoredFiles().Streams()
 	due, _ := streams.Due(shortage)
 	list, release := c.s.broker.PinStreams()
 	var files []offload.File

@@ -31,7 +31,7 @@ func (s *Session) findTopicByID(id [16]byte) *broker.KafkaTopic {
 	if t := s.lastTopic; t != nil && t.UUID == id && !t.Stale() {
 		return t
 	}
-	t := broker.KafkaTopicByUUID(s.conn, id)
+	t := s.conn.KafkaTopicByUUID(id)
 	if t == nil || !validTopicName(t.Name) {
 		return nil
 	}

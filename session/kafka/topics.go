@@ -139,7 +139,7 @@ func (s *Session) planTopic(t *kmsg.CreateTopicsRequestTopic, view clusterView, 
 	if !validTopicName(t.Topic) {
 		return 0, nil, invalidTopicName(t.Topic)
 	}
-	e = s.topicError(broker.RightsOf(s.conn).AdmitTopicChange(acl.Create, t.Topic))
+	e = s.topicError(s.conn.Rights().AdmitTopicChange(acl.Create, t.Topic))
 	if e == nil {
 		_, e = s.existingTopic(t.Topic)
 	}

@@ -112,7 +112,7 @@ func abortableCode(code int16, known bool) int16 {
 // initIdempotentProducer responds with a random ID, which is unique across restarts, failovers and
 // restored backups without being stored.
 func (s *Session) initIdempotentProducer() {
-	if s.hasPermissions() || s.allowedOnCluster(acl.IdempotentWrite) || broker.RightsOf(s.conn).Guard().AllowsAnyTopic(acl.Write) {
+	if s.hasPermissions() || s.allowedOnCluster(acl.IdempotentWrite) || s.conn.Rights().Guard().AllowsAnyTopic(acl.Write) {
 		s.respond(&kmsg.InitProducerIDResponse{ProducerID: rand.Int64()})
 		return
 	}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/dataformat"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
@@ -45,7 +44,7 @@ var upgrades = []struct {
 // format returns the last of those formats that all nodes have, or 0.
 func (s *Session) format() int {
 	switch {
-	case broker.CheckKafka44(s.b) == nil:
+	case s.b.CheckKafka44() == nil:
 		return dataformat.Kafka44
 	case s.b.CheckKafka4() == nil:
 		return dataformat.Kafka4

@@ -74,7 +74,7 @@ func Open(b *broker.Broker, o HubOptions) (*Hub, error) {
 		return nil, err
 	}
 	h.sweep()
-	broker.CountRetainedWith(b, h.countRetained)
+	b.CountRetainedWith(h.countRetained)
 	return h, nil
 }
 

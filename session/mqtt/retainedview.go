@@ -188,7 +188,7 @@ func (h *Hub) DeleteRetained(c *broker.Conn, filter string) (deleted, refused in
 		return 0, refused, refusal
 	}
 	matched := broker.RetainedContents(c.VHost(), filter, len(found))
-	e = broker.ReviewOf(c).Approve(broker.Effect{Object: matched.Object, Lost: matched.Messages})
+	e = c.AttachedReview().Approve(broker.Effect{Object: matched.Object, Lost: matched.Messages})
 	if e != nil || v == nil {
 		return 0, refused, e
 	}

@@ -43,7 +43,7 @@ func (s *Session) reportOversized() {
 		}
 		s.o.Unlock()
 		if last.ahead > 0 {
-			broker.ReportOversized(c, &last.oversized)
+			c.ReportOversized(&last.oversized)
 		}
 	}
 }

@@ -46,7 +46,7 @@ func rowOf(q *broker.Queue, now int64) (queueRow, broker.QueueMemory) {
 			r.head = float64(h.Timestamp)
 		}
 	}
-	progress, awaits := broker.ProgressOf(q), stats.AwaitsConsumers(&c, h)
+	progress, awaits := q.Progress(), stats.AwaitsConsumers(&c, h)
 	r.advancing = progress.Idle < stallPatience
 	r.stalled = awaits && !r.advancing
 	r.poisoned = awaits && stats.HasPoison(progress, stallPatience)

@@ -54,7 +54,7 @@ func (g *group) upgrade() *kafka.Error {
 
 // convertMembers returns the state that each of g.members has after an upgrade.
 func (g *group) convertMembers() ([]consumerState, error) {
-	if err := broker.CheckKafka44(g.c.hub.broker); err != nil && len(g.members) > 0 {
+	if err := g.c.hub.broker.CheckKafka44(); err != nil && len(g.members) > 0 {
 		return nil, err
 	}
 	taken := map[topicPartition]bool{}

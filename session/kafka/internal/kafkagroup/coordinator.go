@@ -58,7 +58,7 @@ func Open(b *broker.Broker, log *slog.Logger, initialDelay time.Duration, limits
 		}
 	}
 	h.endOrphans()
-	broker.CountGroupMembersWith(b, h.membersOf)
+	b.CountGroupMembersWith(h.membersOf)
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.timer = time.AfterFunc(h.limits.sweepInterval(), h.sweep)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/frames/kafka"
 )
 
@@ -77,7 +76,7 @@ func (g *consumerGroup) joinClassic(r *kmsg.JoinGroupRequest, joiner *Member) *k
 	}
 	next := m.consumerState
 	claimed, err := g.c.readClassic(&next, r.ProtocolType, joiner)
-	err = cmp.Or(broker.CheckKafka44(g.c.hub.broker), err, g.checkAssignors(joiner, m))
+	err = cmp.Or(g.c.hub.broker.CheckKafka44(), err, g.checkAssignors(joiner, m))
 	if err != nil { // the response cannot give the reason
 		g.c.hub.log.Warn("cannot join with group.protocol=classic: the group has members of the consumer protocol; stop all of them first",
 			"group", g.id, "vhost", g.c.vhost, "host", joiner.Host, "reason", err)
