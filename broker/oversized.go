@@ -19,6 +19,19 @@ type (
 	Oversized = queuestate.Oversized
 )
 
+// OversizedMode selects what happens to a message of 1 MiB or more that reaches its delivery limit
+// through a disconnection, and has no dead-letter target.
+type OversizedMode uint8
+
+const (
+	// OversizedBounded retains the message until it expires or a live message needs its space.
+	OversizedBounded OversizedMode = iota
+	// OversizedKeep retains the message regardless of its TTL and the queue's length limits.
+	OversizedKeep
+	// OversizedDrop applies the delivery limit regardless of sizes.
+	OversizedDrop
+)
+
 const (
 	// suspectSize is the smallest body that is suspected of exceeding a limit which only the client
 	// knows, such as that of RabbitMQ's Java client or of a WebSocket library.

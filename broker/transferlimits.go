@@ -12,6 +12,18 @@ import (
 // A transfer asks each destination before it adds a message. Left to itself, a full queue would drop
 // its oldest message, or dead-letter a copy of a message that then also returns to the source.
 
+// TransferGuard selects when a transfer without AllowDrops stops.
+type TransferGuard uint8
+
+const (
+	// GuardLosses stops before a destination loses a message. A forwarded dead letter is not lost.
+	GuardLosses TransferGuard = iota
+	// GuardLimits stops at every length limit and at a TTL of 0.
+	GuardLimits
+	// GuardOff makes AllowDrops the default.
+	GuardOff
+)
+
 // admit returns the reason why a bounded queue must not get a message, or nil.
 func (x *transfer) admit(q *Queue, hasRoom bool) *Error {
 	cfg := &q.settings.Load().Config

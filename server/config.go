@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/policy"
 )
 
@@ -267,6 +268,18 @@ var baseSettings = []Setting{
 		Flag: "rabbitmq-compatibility", Section: "compat", Key: "rabbitmq", Default: "4.2", Arg: "series", kind: text,
 		Help:  "RabbitMQ release to follow where releases conflict, and to report to clients: 4.2 or 4.3",
 		apply: field(func(c *Config) *policy.Series { return &c.Options.Compatibility }, policy.ParseSeries),
+	},
+	{
+		Flag: "oversized-messages", Section: "compat", Key: "oversized_messages", Default: "bounded", Arg: "mode", kind: text,
+		Help: "handling of a message of 1 MiB or more whose consumers disconnect until its delivery limit: bounded (retain it within its TTL and the length limits), keep or drop",
+		apply: field(func(c *Config) *broker.OversizedMode { return &c.Options.OversizedMessages },
+			enumOf(map[string]broker.OversizedMode{"bounded": broker.OversizedBounded, "keep": broker.OversizedKeep, "drop": broker.OversizedDrop})),
+	},
+	{
+		Flag: "transfer-guard", Section: "compat", Key: "transfer_guard", Default: "losses", Arg: "mode", kind: text,
+		Help: "when a move, copy or replay stops: losses (before a message is lost), limits (at every limit of the destination) or off (allow drops by default)",
+		apply: field(func(c *Config) *broker.TransferGuard { return &c.Options.TransferGuard },
+			enumOf(map[string]broker.TransferGuard{"losses": broker.GuardLosses, "limits": broker.GuardLimits, "off": broker.GuardOff})),
 	},
 	{
 		Flag: "product", Section: "compat", Key: "product", Default: "FireMQ", Arg: "name", kind: text,

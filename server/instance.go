@@ -38,7 +38,7 @@ func (s *Server) brokerOptions() broker.Options {
 		MonotonicTimeouts: s.opt.now == nil, Now: s.opt.now,
 
 		Node: s.nodeName(), NoSync: s.opt.NoSync, NoExtensions: s.opt.NoExtensions, Product: s.opt.Product,
-		Compatibility: s.opt.Compatibility,
+		Compatibility: s.opt.Compatibility, OversizedMessages: s.opt.OversizedMessages, TransferGuard: s.opt.TransferGuard,
 		LoopbackUsers: s.opt.LoopbackUsers, Log: s.part("broker"), Codecs: codecs,
 		OnStall: s.alarms.stalled, OnGrowth: s.alarms.poke, Login: s.login, Audit: s.part(auditModule),
 		OnParameter: s.links.Notify, OnFederation: s.links.Notify, DiskSpace: s.diskSpace, Rules: s.opt.Rules,

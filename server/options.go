@@ -75,6 +75,10 @@ type Options struct {
 	NoExtensions bool
 	// Compatibility selects the behaviour where RabbitMQ's releases conflict.
 	Compatibility policy.Series
+	// OversizedMessages selects what happens to a large message at its delivery limit.
+	OversizedMessages broker.OversizedMode
+	// TransferGuard selects when a move, copy or replay stops at its destination.
+	TransferGuard broker.TransferGuard
 	// Product is the product name that AMQP clients and the HTTP API see; "": FireMQ.
 	Product string
 

@@ -3,10 +3,12 @@ package server
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -88,6 +90,15 @@ func notEmpty(cure string) func(string) (string, error) {
 			return "", errors.New("must not be empty: " + cure)
 		}
 		return s, nil
+	}
+}
+
+// enumOf returns a parser for a setting whose values are the names of constants.
+func enumOf[T any](values map[string]T) func(string) (T, error) {
+	parseName := choiceOf(slices.Sorted(maps.Keys(values))...)
+	return func(s string) (T, error) {
+		name, err := parseName(s)
+		return values[name], err
 	}
 }
 
