@@ -8,8 +8,6 @@ builds:
     main: ./cmd/firemq
     env: [CGO_ENABLED=0]
     flags: [-trimpath]
-    # Inlining only adds size to the commands and to the parser of rabbitmq.conf.
-    gcflags: [./cmd/firemq/...=-l, ./server/internal/rabbitconf=-l]
     ldflags: ['-s -w -X main.commit={{ envOrDefault "RELEASE_COMMIT" .FullCommit }}']
     mod_timestamp: "{{ .CommitTimestamp }}"
     targets: [linux_amd64]

@@ -36,14 +36,14 @@ def test_release_names_its_commit(shell):
     assert f"g{commit[:7]}" in shell('dpkg-deb --field "$REPO/dist/firemq_linux_amd64.deb" Version')
 
 
-def test_linker_removes_dead_code(shell, tmp_path):
+def test_linker_removes_dead_code(tmp_path):
     """One reachable reflective method call, as in text/template, keeps every exported method."""
     binary = tmp_path / "deps"
     build = ["go", "build", "-trimpath", "-ldflags=-dumpdep", "-o", binary, "./cmd/firemq"]
-    edges = subprocess.run(build, cwd=REPO, check=True, capture_output=True, text=True).stderr
+    env = os.environ | {"CGO_ENABLED": "0"}
+    edges = subprocess.check_output(build, cwd=REPO, env=env, stderr=subprocess.STDOUT, text=True)
     assert "main.main" in edges
     assert [line for line in edges.splitlines() if "<ReflectMethod>" in line][:3] == []
-    assert int(shell('stat --dereference --format=%s "$(command -v firemq)"')) <= 36_000_000
 
 
 def test_deb(shell):

@@ -84,9 +84,8 @@ var partNames = map[string]Parts{
 }
 
 // PartsOf are those that the columns of a type need.
-func PartsOf[T any](c Columns) Parts { return partsOf(reflect.TypeFor[T](), c) }
-
-func partsOf(t reflect.Type, c Columns) (need Parts) {
+func PartsOf[T any](c Columns) (need Parts) {
+	t := reflect.TypeFor[T]()
 	if c == nil || t.Kind() != reflect.Struct {
 		return AllParts
 	}
@@ -131,25 +130,19 @@ func Encode(dst []byte, v any, c Columns) []byte { return appendValue(dst, refle
 // EncodeList writes what view makes of each item as a JSON array behind dst, one at a time: the views of a long list
 // would take as much memory as its text.
 func EncodeList[S, T any](dst []byte, list []S, view func(*S) T, c Columns) []byte {
-	var shown T
-	return appendViews(dst, len(list), c, func(i int) any {
-		shown = view(&list[i])
-		return &shown
-	})
-}
-
-// appendViews writes an array of count elements. The result of view is valid until its next call.
-func appendViews(dst []byte, count int, c Columns, view func(int) any) []byte {
 	const sample = 16
+	var shown T
+	v := reflect.ValueOf(&shown).Elem()
 	dst = append(dst, '[')
-	for i := range count {
+	for i := range list {
 		if i > 0 {
 			dst = append(dst, ',')
 		}
 		if i == sample {
-			dst = slices.Grow(dst, len(dst)/sample*(count-sample)*9/8)
+			dst = slices.Grow(dst, len(dst)/sample*(len(list)-sample)*9/8)
 		}
-		dst = Encode(dst, view(i), c)
+		shown = view(&list[i])
+		dst = appendValue(dst, v, c)
 	}
 	return append(dst, ']')
 }
@@ -383,25 +376,18 @@ func fieldAt(t reflect.Type, path []string) (index []int, rest []string) {
 // FieldKey returns a function that reads the field at path from the view of an item. A missing field is
 // the least key. The view has only the parts that the field needs, and is not kept.
 func FieldKey[S, T any](path string, view func(*S, Parts) T) func(*S) Key {
-	var shown T
-	need, key := fieldReader(&shown, path)
-	return func(item *S) Key {
-		shown = view(item, need)
-		return key()
-	}
-}
-
-// fieldReader returns the parts that the field at path needs, and a function that reads its current
-// value from the variable that view points to.
-func fieldReader(view any, path string) (Parts, func() Key) {
-	field := reflect.ValueOf(view).Elem()
 	names := strings.Split(path, ".")
-	need := partsOf(field.Type(), Columns{names[0]: nil})
-	index, names := fieldAt(field.Type(), names)
+	need := PartsOf[T](Columns{names[0]: nil})
+	index, names := fieldAt(reflect.TypeFor[T](), names)
+	var shown T
+	field := reflect.ValueOf(&shown).Elem()
 	if index != nil {
 		field = field.FieldByIndex(index)
 	}
-	return need, func() Key { return keyOf(at(field, names)) }
+	return func(item *S) Key {
+		shown = view(item, need)
+		return keyOf(at(field, names))
+	}
 }
 
 func keyOf(v reflect.Value) Key {

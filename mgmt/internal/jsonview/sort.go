@@ -20,52 +20,45 @@ func (o Order[S]) First(items iter.Seq[S], n int) []S {
 	if n == 0 {
 		return nil
 	}
-	r := ranking{limit: n, keyed: o.Key != nil, reverse: o.Reverse}
-	if o.Default != nil {
-		r.byDefault = func(a, b any) int { return o.Default(a.(*S), b.(*S)) }
-	}
-	var next *candidate
+	r := ranking[S]{order: o, limit: n}
+	var next *candidate[S]
 	for item := range items {
 		if next == nil {
-			next = &candidate{item: new(S)}
+			next = new(candidate[S])
 		}
-		stored := next.item.(*S)
-		*stored = item
+		next.item = item
 		if o.Key != nil {
-			next.key = o.Key(stored)
+			next.key = o.Key(&next.item)
 		}
 		next = r.offer(next)
 	}
 	r.trim()
 	first := make([]S, len(r.kept))
 	for i, c := range r.kept {
-		first[i] = *c.item.(*S)
+		first[i] = c.item
 	}
 	return first
 }
 
 // candidate is an item of a list, with the values that determine its rank.
-type candidate struct {
+type candidate[S any] struct {
 	key   Key
 	index int // in the list
-	item  any // a pointer
+	item  S
 }
 
-// ranking selects the first candidates of an Order. It is not generic, so that the API's many item
-// types share one compiled sort.
-type ranking struct {
-	limit     int
-	keyed     bool
-	reverse   bool
-	byDefault func(a, b any) int // may be nil
+// ranking selects the first candidates of an Order.
+type ranking[S any] struct {
+	order Order[S]
+	limit int
 
 	offered int
-	kept    []*candidate // followed by discarded candidates, up to the capacity
-	last    *candidate   // the worst within the limit at the latest trim, or nil
+	kept    []*candidate[S] // followed by discarded candidates, up to the capacity
+	last    *candidate[S]   // the worst within the limit at the latest trim, or nil
 }
 
 // offer adds the list's next item. It returns a discarded candidate for reuse, or nil.
-func (r *ranking) offer(c *candidate) *candidate {
+func (r *ranking[S]) offer(c *candidate[S]) *candidate[S] {
 	c.index = r.offered
 	r.offered++
 	if r.last != nil && r.compare(c, r.last) > 0 {
@@ -83,19 +76,19 @@ func (r *ranking) offer(c *candidate) *candidate {
 }
 
 // trim sorts the candidates, and discards those beyond the limit.
-func (r *ranking) trim() {
+func (r *ranking[S]) trim() {
 	slices.SortFunc(r.kept, r.compare)
 	r.kept = r.kept[:min(r.limit, len(r.kept))]
 }
 
-func (r *ranking) compare(a, b *candidate) int {
+func (r *ranking[S]) compare(a, b *candidate[S]) int {
 	c := a.key.compare(&b.key)
-	reversible := c != 0 || !r.keyed
-	if c == 0 && r.byDefault != nil {
-		c = r.byDefault(a.item, b.item)
+	reversible := c != 0 || r.order.Key == nil
+	if c == 0 && r.order.Default != nil {
+		c = r.order.Default(&a.item, &b.item)
 	}
 	c = cmp.Or(c, cmp.Compare(a.index, b.index))
-	if r.reverse && reversible {
+	if r.order.Reverse && reversible {
 		return -c
 	}
 	return c
