@@ -11,6 +11,9 @@ import (
 
 var requirement = regexp.MustCompile(`(?m)^(?:\t|require )(\S+) (v\S+)( // indirect)?$`)
 
+// kubetypes has its own go.mod.
+const kubetypes = "test/packaging/testdata/kubetypes"
+
 // testLibraries are the only modules that the product's go.mod may require for its tests. They bring
 // no further module into a build.
 var testLibraries = []string{

@@ -55,7 +55,6 @@ func onGo(check func(s *source, found report)) func([]*source, report) {
 
 var rules = []rule{
 	{"imports go down", onGo(importsGoDown)},
-	{"internal is below the broker", onGo(internalIsBelowBroker)},
 	{"modules have homes", onGo(modulesHaveHomes)},
 	{"banned imports", onGo(bannedImports)},
 	{"only the store uses the journal", onGo(onlyStoreUsesJournal)},
@@ -80,78 +79,6 @@ func imported(s *source, each func(path string, node ast.Node)) {
 		}
 		each(p, spec)
 	}
-}
-
-func importsGoDown(s *source, found report) {
-	dir := s.dir()
-	allowed, known := arrows[dir]
-	if s.isTest() {
-		allowed = slices.Concat(allowed, testArrows[dir], []string{dir}, testSupport)
-	} else if !known {
-		found(s, s.ast.Name, "package %q is not in the table of arrows", dir)
-		return
-	}
-	if strings.HasPrefix(dir, "test/") {
-		allowed = slices.Concat(allowed, []string{"test/internal/brokertest", "internal/must"})
-	}
-	imported(s, func(p string, node ast.Node) {
-		rest, ours := strings.CutPrefix(p, module)
-		if !ours || rest != "" && rest[0] != '/' {
-			return
-		}
-		if to := strings.TrimPrefix(rest, "/"); !slices.Contains(allowed, to) {
-			found(s, node, "package %q may not import %q", dir, to)
-		}
-	})
-}
-
-// internalIsBelowBroker keeps the root internal directory importable by every package. It may use
-// the broker's own dependencies, such as broker/message.
-func internalIsBelowBroker(s *source, found report) {
-	if !strings.HasPrefix(s.path, "internal/") || s.isTest() {
-		return
-	}
-	imported(s, func(p string, node ast.Node) {
-		to, ours := strings.CutPrefix(p+"/", module+"/")
-		if ours && (strings.HasPrefix(to, "mgmt/") || needsBroker(strings.TrimSuffix(to, "/"))) {
-			found(s, node, "%s is not below the broker; move this package next to its users", p)
-		}
-	})
-}
-
-// needsBroker reports whether dir is the broker or may import it, directly or indirectly.
-func needsBroker(dir string) bool {
-	reached := []string{dir}
-	for i := 0; i < len(reached); i++ {
-		for _, to := range arrows[reached[i]] {
-			if !slices.Contains(reached, to) {
-				reached = append(reached, to)
-			}
-		}
-	}
-	return slices.Contains(reached, "broker")
-}
-
-func modulesHaveHomes(s *source, found report) {
-	within := func(p, mod string) bool { return p == mod || strings.HasPrefix(p, mod+"/") }
-	imported(s, func(p string, node ast.Node) {
-		if first, _, _ := strings.Cut(p, "/"); !strings.Contains(first, ".") || within(p, module) {
-			return // the standard library, or ours
-		}
-		if s.isTest() && slices.ContainsFunc(testModules, func(mod string) bool { return within(p, mod) }) {
-			return
-		}
-		// The longest prefix decides, because one module can be nested in another.
-		for mod := p; mod != "."; mod = path.Dir(mod) {
-			if dirs, known := homes[mod]; known {
-				if !slices.Contains(dirs, s.dir()) {
-					found(s, node, "%s has its home in %v", mod, dirs)
-				}
-				return
-			}
-		}
-		found(s, node, "%s is not in the table of modules", p)
-	})
 }
 
 func bannedImports(s *source, found report) {

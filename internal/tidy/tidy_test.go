@@ -5,6 +5,7 @@ import (
 	"go/parser"
 	"go/token"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -97,14 +98,16 @@ func TestTablesAreCurrent(t *testing.T) {
 			}
 		}
 	}
-	for dir := range arrows {
-		if !dirs[dir] {
-			t.Errorf("arrows has a line for %q, which is no package", dir)
-		}
+	all := testSupport + " " + anyModule
+	for _, l := range layers {
+		all += " " + l.packages
 	}
-	for dir := range testArrows {
-		if !dirs[dir] {
-			t.Errorf("testArrows has a line for %q, which is no package", dir)
+	for _, f := range forbidden {
+		all += " " + f.from + " " + f.to
+	}
+	for pattern := range strings.FieldsSeq(string(all)) {
+		if !slices.ContainsFunc(slices.Collect(maps.Keys(dirs)), patterns(pattern).has) {
+			t.Errorf("the pattern %q matches no package", pattern)
 		}
 	}
 	for mod, in := range homes {
@@ -116,30 +119,6 @@ func TestTablesAreCurrent(t *testing.T) {
 				t.Errorf("homes has %s for %s, which is no package", dir, mod)
 			}
 		}
-	}
-}
-
-// An arrow up makes a cycle sooner or later, which the compiler refuses; one in the table alone it
-// wouldn't see.
-func TestArrowsHaveNoCycle(t *testing.T) {
-	const busy, done = 1, 2
-	state := make(map[string]int)
-	var visit func(dir string, path []string)
-	visit = func(dir string, path []string) {
-		switch path = append(path, dir); state[dir] {
-		case busy:
-			t.Fatalf("the arrows make a cycle: %v", path)
-		case done:
-			return
-		}
-		state[dir] = busy
-		for _, to := range arrows[dir] {
-			visit(to, path)
-		}
-		state[dir] = done
-	}
-	for dir := range arrows {
-		visit(dir, nil)
 	}
 }
 
@@ -157,18 +136,19 @@ func TestRulesCanFail(t *testing.T) {
 		{"only the store uses the journal", "broker/a.go", `package broker; var j = b.store.Journal()`, "is for tests"},
 		{"imports go down", "pool/a.go", `package pool; import "github.com/firemq/firemq/broker"`, `"pool" may not import "broker"`},
 		{"imports go down", "broker/a.go", `package broker; import "github.com/firemq/firemq/frames/amqp"`, `"broker" may not import "frames/amqp"`},
-		{"imports go down", "loop/a.go", `package loop; import _ "github.com/firemq/firemq"`, `"loop" may not import ""`},
+		{"imports go down", "loop/a.go", `package loop; import _ "github.com/firemq/firemq"`, `"loop" may not import "."`},
 		{"imports go down", "broker/a.go", `package broker; import "github.com/firemq/firemq/route"`, ""},
-		{"imports go down", "nowhere/a.go", `package nowhere`, "not in the table"},
+		{"imports go down", "nowhere/a.go", `package nowhere`, "belongs to no layer"},
 		{"imports go down", "frames/amqp/a_test.go", `package amqp; import "github.com/firemq/firemq/frames/amqp/text"`, ""},
-		{"imports go down", "frames/amqp/a.go", `package amqp; import "github.com/firemq/firemq/frames/amqp/text"`, "may not import"},
-		{"imports go down", "pool/a_test.go", `package pool; import "github.com/firemq/firemq/broker"`, "may not import"},
-
-		{"internal is below the broker", "internal/flow/a.go", `package flow; import "github.com/firemq/firemq/broker"`, "not below"},
-		{"internal is below the broker", "internal/flow/a.go", `package flow; import "github.com/firemq/firemq/broker/definitions"`, "not below"},
-		{"internal is below the broker", "internal/flow/a.go", `package flow; import "github.com/firemq/firemq/mgmt/api"`, "not below"},
-		{"internal is below the broker", "internal/flow/a.go", `package flow; import "github.com/firemq/firemq/broker/message"`, ""},
-		{"internal is below the broker", "internal/flow/a_test.go", `package flow; import "github.com/firemq/firemq/broker"`, ""},
+		{"imports go down", "broker/internal/new/a.go", `package new; import "github.com/firemq/firemq/broker/queue"`, ""},
+		{"imports go down", "broker/internal/new/a.go", `package new; import "github.com/firemq/firemq/broker"`, "is above"},
+		{"imports go down", "session/mqtt/a.go", `package mqtt; import "github.com/firemq/firemq/loop"`, "has no socket"},
+		{"imports go down", "server/a.go", `package server; import "github.com/firemq/firemq/internal/must"`, "only for tests"},
+		{"imports go down", "internal/flow/a.go", `package flow; import "github.com/firemq/firemq/broker"`, "is above"},
+		{"imports go down", "internal/flow/a.go", `package flow; import "github.com/firemq/firemq/broker/definitions"`, "is above"},
+		{"imports go down", "internal/flow/a.go", `package flow; import "github.com/firemq/firemq/mgmt/api"`, "is above"},
+		{"imports go down", "internal/flow/a.go", `package flow; import "github.com/firemq/firemq/broker/message"`, ""},
+		{"imports go down", "internal/flow/a_test.go", `package flow; import "github.com/firemq/firemq/broker"`, ""},
 
 		{"modules have homes", "broker/a.go", `package broker; import "github.com/panjf2000/gnet/v2"`, "has its home in [loop]"},
 		{"modules have homes", "loop/a.go", `package loop; import "github.com/panjf2000/gnet/v2/pkg/netpoll"`, ""},
