@@ -180,7 +180,7 @@ func TestTracingSurvivesARestart(t *testing.T) {
 	}
 	for name, s := range map[string]Snapshot{"from the journal": {Users: start.Users}, "from definitions": start} {
 		t.Run(name, func(t *testing.T) {
-			b, _ := diskBroker(t, fs, s)
+			b, _ := diskBroker(t, fs.Synced(), s) // a start from definitions can free the journal's record
 			defer b.Close()
 			c := connect(t, b)
 			c.listen("trace")
