@@ -6,7 +6,7 @@ import "github.com/firemq/firemq/broker/queue"
 // retain it. A TTL, a length limit and a reject drop messages on purpose. A quorum queue has a
 // delivery limit by default, so the operator may not expect that loss, and it is reported.
 func (t *turn) drop(d *deadItem) error {
-	if diedOfSize(d) {
+	if diedOfSize(d, t.now) {
 		return OversizedError{Seq: d.q.numbering.Shown(d.Entry.Seq), Size: int(d.Entry.Size)}
 	}
 	if d.Reason != queue.DeliveryLimit {

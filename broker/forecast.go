@@ -26,13 +26,16 @@ type forecast struct {
 	rerouted bool
 	reached  map[Object]map[string]bool // the queues behind an exchange; see feeds
 
+	guarded *transfer        // the action, if it stops at a loss; see transferguard.go
+	latest  *message.Message // the message that guarded is adding
+
 	lineages   []lineage
 	lineageIDs map[lineage]uint16
 }
 
 // queueForecast is the future of one queue.
 type queueForecast struct {
-	Effect
+	queueOutcome
 	f        *forecast
 	q        *Queue
 	settings *effective
@@ -42,10 +45,31 @@ type queueForecast struct {
 	// which would recurse once for each message, or a bounded queue that a transfer is emptying.
 	busy bool
 
+	// These serve a guarded transfer.
+	untried      []arrival // messages that have found room while there is no trial
+	lossy        bool      // the queue has refused a message, because that would have lost one
+	hasTarget    bool      // see lacksTarget
+	feedsBounded bool      // one of its dead letters has reached a queue with limits
+}
+
+// queueOutcome has the counts of a queueForecast.
+type queueOutcome struct {
+	Effect
 	added       int // messages that the action puts into it
 	growth      int // added, minus those that have left the trial
 	growthBytes int64
+	retained    int // the part of DeadLettered that no target accepts yet
 }
+
+// arrival has the arguments of Trial.Publish.
+type arrival struct {
+	attributes message.Attributes
+	size       int
+	from       queue.Source
+}
+
+// maxUntried bounds the memory of queueForecast.untried. The trial starts at that length.
+const maxUntried = 1024
 
 func newForecast(b *Broker) *forecast {
 	return &forecast{
@@ -58,7 +82,8 @@ func newForecast(b *Broker) *forecast {
 func (f *forecast) of(q *Queue) *queueForecast {
 	p := f.queues[q]
 	if p == nil {
-		p = &queueForecast{Effect: Effect{Object: q.object()}, f: f, q: q, settings: f.settings[q]}
+		p = &queueForecast{f: f, q: q, settings: f.settings[q]}
+		p.Object = q.object()
 		if p.settings == nil {
 			p.settings = q.settings.Load()
 		}
@@ -75,6 +100,7 @@ func (f *forecast) report(r *Review) {
 		if p.room != nil && p.room.bytes < 0 {
 			p.Note("The loss is an estimate, because a stream removes whole segments.")
 		}
+		p.Lost[inventory.DeadLetters] = max(p.Lost[inventory.DeadLetters], p.displaces(0, 0))
 		if p.added > 0 {
 			p.Note("It receives %s.", inventory.Messages(p.added))
 			p.noteLifetime()
@@ -87,6 +113,9 @@ func (f *forecast) report(r *Review) {
 func (p *queueForecast) noteLifetime() {
 	if ttl := p.settings.Config.MessageTTL; ttl > 0 {
 		p.Note("Its messages expire after %d ms.", ttl)
+	}
+	if p.f.guarded != nil && p.q.IsStream() && p.q.stream.Settings().SizeLimit() >= 0 {
+		p.Note("Its size limit can then remove older messages, as after any publish.")
 	}
 	if !p.q.durable {
 		p.Note("It is not durable, so a restart deletes its messages.")
@@ -120,6 +149,10 @@ func (p *queueForecast) startTrial() {
 	}
 	q.mu.Unlock()
 	p.trial.Reconfigure(p.settings.Config, p.remove)
+	for _, a := range p.untried {
+		p.trial.Publish(&a.attributes, a.size, a.from, p.remove)
+	}
+	p.untried = nil
 }
 
 // hasRoom reports whether one more message fits within the length limits.
@@ -130,6 +163,18 @@ func (p *queueForecast) hasRoom(size int) bool {
 	p.q.mu.Lock()
 	defer p.q.mu.Unlock()
 	return p.q.sm.HasRoom(&p.settings.Config, p.growth+1, p.growthBytes+int64(size))
+}
+
+// fits reports whether one more message stays in the queue, together with all ready ones.
+func (p *queueForecast) fits(size int) bool {
+	return !p.q.isBounded(p.settings) || p.settings.Config.MessageTTL != 0 && p.hasRoom(size)
+}
+
+// displaces returns how many retained oversized messages the queue drops with n more messages.
+func (p *queueForecast) displaces(n, size int) int {
+	p.q.mu.Lock()
+	defer p.q.mu.Unlock()
+	return p.q.sm.Displaces(&p.settings.Config, p.growth+n, p.growthBytes+int64(size))
 }
 
 // add counts a message that the queue accepts without removing one.
@@ -146,20 +191,33 @@ func (p *queueForecast) force(m *message.Message, from queue.Source) {
 		return
 	}
 	p.add(len(m.Body()))
-	if p.room == nil {
-		settings, _ := p.q.stream.Preview(p.settings.User, p.settings.Operator)
-		p.room = newStreamRoom(p.q, settings)
-	}
-	fits := p.room.take(m)
+	fits := p.streamRoom().take(m)
 	if !fits {
 		p.Lost[inventory.Stored]++
 	}
 }
 
+func (p *queueForecast) streamRoom() *streamRoom {
+	if p.f.guarded != nil {
+		return p.f.guarded.roomIn(p.q)
+	}
+	if p.room == nil {
+		settings, _ := p.q.stream.Preview(p.settings.User, p.settings.Operator)
+		p.room = newStreamRoom(p.q, settings)
+	}
+	return p.room
+}
+
 // enqueue is force for a queue that is not a stream.
 func (p *queueForecast) enqueue(a *message.Attributes, size int, from queue.Source) {
+	// A guarded transfer has a forecast for each batch, so it copies only the queues that overflow.
+	postpone := p.f.guarded != nil && p.trial == nil && len(p.untried) < maxUntried && p.fits(size)
 	p.add(size)
-	if p.q.isBounded(p.settings) {
+	switch {
+	case !p.q.isBounded(p.settings):
+	case postpone:
+		p.untried = append(p.untried, arrival{*a, size, from})
+	default:
 		p.startTrial()
 		p.trial.Publish(a, size, from, p.remove)
 	}
@@ -183,6 +241,9 @@ func (p *queueForecast) remove(batch []queue.Dead) {
 		forwarded, certain := p.deadLetter(&batch[i])
 		if forwarded || certain && p.settings.AtLeastOnce() { // which retains it until a target accepts it
 			p.DeadLettered++
+			if !forwarded {
+				p.retained++
+			}
 			continue
 		}
 		p.Lost[inventory.Ready]++
@@ -206,6 +267,10 @@ func (p *queueForecast) deadLetter(d *queue.Dead) (forwarded, certain bool) {
 	}
 	source := p.trial.SourceOf(&d.Entry, f.intern(lineage{root: p.q}))
 	m := f.load(source)
+	if m == nil && f.latest != nil { // a consumer has taken it, so another message can die in its place
+		m = f.latest
+		m.Retain(1)
+	}
 	if m == nil {
 		return false, false
 	}
@@ -218,6 +283,7 @@ func (p *queueForecast) deadLetter(d *queue.Dead) (forwarded, certain bool) {
 	certain = true
 	for _, q := range route.queues {
 		target := f.of(q)
+		p.feedsBounded = p.feedsBounded || q.isBounded(target.settings)
 		overflow := target.settings.Config.Overflow
 		switch {
 		case target.busy:

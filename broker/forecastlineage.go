@@ -27,6 +27,12 @@ func (f *forecast) intern(l lineage) uint16 {
 	return f.lineageIDs[l]
 }
 
+// sourceOf returns the reference to a message that a transfer adds.
+func (f *forecast) sourceOf(x *transfer, pick *picked) queue.Source {
+	moved := lineage{parent: f.intern(lineage{root: x.from}), transfer: x}
+	return queue.Source{Lineage: f.intern(moved), Place: pick.place}
+}
+
 // load returns a message as it would be after its steps, or nil. The caller gets a reference.
 func (f *forecast) load(s queue.Source) *message.Message {
 	l := f.lineages[s.Lineage]

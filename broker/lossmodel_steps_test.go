@@ -263,7 +263,7 @@ func (m *lossModel) transferSome(s *modelStep) {
 	same := shown.Done == done.Done && shown.Failed == done.Failed && shown.Dropped == done.Dropped
 	exact = exact && s.preview[0] == s.preview[1]
 	m.require(same || !exact || exposesExpired, "the preview was %+v, and the result %+v", shown, done)
-	s.moved, s.lossless = done.Done, !a.AllowDrops && !exposesExpired
+	s.moved, s.lossless = done.Done, !a.AllowDrops && !exposesExpired && a.Deed != Delete
 	s.refilled = a.Deed == Replay && done.Dropped > 0
 	if exposesExpired { // such a message leaves when it becomes the head, which is no loss by the action
 		s.preview = nil

@@ -63,7 +63,7 @@ type modelStep struct {
 	mayMove  map[string]string // the destinations; "" for a deletion
 	moved    int
 	requeued bool
-	lossless bool    // no length limit may drop a message
+	lossless bool    // every message must remain in some queue
 	preview  *[2]int // the lowest and the highest loss that was shown
 	renewed  bool    // counters have begun again
 	refilled bool    // the destination may have dead-lettered into the source
@@ -184,19 +184,19 @@ func (m *lossModel) balance() (n int) {
 }
 
 func (m *lossModel) run(operation func(*modelStep)) {
-	uncounted, dropped := len(m.messages)-m.balance(), m.b.Removed()[RemovedMaxLength]
+	uncounted := len(m.messages) - m.balance()
 	s := modelStep{deleted: map[string]bool{}}
 	operation(&s)
 	m.settle()
 	before := m.messages
 	m.messages = m.survey()
 	m.require(s.renewed || len(m.messages)-m.balance() == uncounted, "a removal was not counted")
-	m.require(!s.lossless || m.b.Removed()[RemovedMaxLength] == dropped, "the destination dropped messages")
 	lost, moved := 0, 0
 	for body, old := range before {
 		now, exists := m.messages[body]
 		if !exists {
 			lost++
+			m.require(!s.lossless || m.expired(old), "the action has lost %s", body)
 		}
 		if to, selected := s.mayMove[body]; selected && now.queue != old.queue {
 			if m.expired(old) { // it was either moved, or removed when it became the head

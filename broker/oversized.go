@@ -33,14 +33,14 @@ const (
 )
 
 const (
-	// suspectSize is the smallest body that is suspected of exceeding a limit which only the client
-	// knows, such as that of RabbitMQ's Java client or of a WebSocket library.
-	suspectSize = 1 << 20
 	// maxSpared bounds spareCompanions for one message, which could itself be the cause.
 	maxSpared = 1000
 	// oversizedShownMillis is how long a message is reported whose effect cannot be checked.
 	oversizedShownMillis = 3600_000
 )
+
+// sparesOversized reports whether the size of a message affects its delivery limit.
+func (b *Broker) sparesOversized() bool { return b.opt.OversizedMessages != OversizedDrop }
 
 // Oversized returns the message that obstructs a queue, or nil. A message of a stream and a skipped
 // one are returned for an hour.
@@ -85,10 +85,10 @@ func takeOversized(d *Delivery, e *queue.Entry) *Oversized {
 // suspectOversized is called for a delivery whose channel has closed. The second such end of a large
 // message's delivery is the only sign of a limit that the protocol cannot state.
 func (q *Queue) suspectOversized(t *turn, c *Conn, e *queue.Entry) {
-	if e.Size >= suspectSize && e.Redelivered {
+	if e.Size >= queue.SuspectSize && e.Redelivered {
 		q.reportOversized(t, c, &Oversized{Excess: Excess{Size: int(e.Size)}, Seq: e.Seq})
 	}
-	e.Oversized = e.Size >= suspectSize && q.isLastAttempt(e) // for diedOfSize
+	e.Oversized = e.Size >= queue.SuspectSize && q.isLastAttempt(e) // for diedOfSize
 }
 
 func (q *Queue) isLastAttempt(e *queue.Entry) bool {
@@ -99,10 +99,13 @@ func (q *Queue) isLastAttempt(e *queue.Entry) bool {
 // prefetched with a suspect fail as often as it does, and their delivery limit would drop them. So the
 // close counts only for the large ones, which leave the queue first.
 func (ch *Channel) spareCompanions(left *unackedRing) {
+	if !ch.conn.b.sparesOversized() {
+		return
+	}
 	var suspected, repeated bool
 	// A client reads no further than the suspect, so few deliveries are unacknowledged before it.
 	for i := range min(left.End(), settleNow) {
-		if s := left.At(i); s.Queue != nil && s.Entry.Size >= suspectSize && ch.closeCounts(s) {
+		if s := left.At(i); s.Queue != nil && s.Entry.Size >= queue.SuspectSize && ch.closeCounts(s) {
 			suspected = true
 			repeated = repeated || s.Entry.Redelivered
 		}
@@ -114,7 +117,7 @@ func (ch *Channel) spareCompanions(left *unackedRing) {
 		s := left.At(i)
 		q, e := s.Queue, &s.Entry
 		// A limit of 0 asks for at most one delivery.
-		atRisk := q != nil && e.Size < suspectSize && q.DeliveryLimit() > 0 && q.settings.Load().DeadLetterExchange == nil
+		atRisk := q != nil && e.Size < queue.SuspectSize && q.DeliveryLimit() > 0 && q.settings.Load().DeadLetterExchange == nil
 		// The first close with a large message usually has another cause, unless it follows another suspect.
 		if atRisk && (repeated || e.Uncounted > 0 || q.isLastAttempt(e)) && e.Uncounted < maxSpared && ch.closeCounts(s) {
 			e.Oversized = true
@@ -136,17 +139,31 @@ func (e OversizedError) Error() string {
 }
 
 // diedOfSize reports whether a dead letter must not be dropped. Entry.Oversized is not stored, so a
-// letter that is already retained gets the benefit of the doubt.
-func diedOfSize(d *deadItem) bool {
+// letter that is already retained gets the benefit of the doubt. No lock is held.
+func diedOfSize(d *deadItem, now int64) bool {
 	e := &d.Entry
 	retained := e.Death != 0
 	switch d.Reason {
 	case queue.DeliveryLimit:
-		return e.Size >= suspectSize && (retained || e.Oversized)
+		return e.Size >= queue.SuspectSize && (retained || e.Oversized) && d.q.mayRetainSuspect(e, now)
 	case queue.Rejected:
 		return (retained || e.Oversized && d.q.b.opt.MQTTKeepOversized) && strings.HasPrefix(d.q.name, policy.MQTTQueuePrefix)
 	}
 	return false
+}
+
+func (q *Queue) mayRetainSuspect(e *queue.Entry, now int64) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.b.sparesOversized() && q.sm.MayRetain(e, now)
+}
+
+// displaceSuspects gives a last attempt to the suspects whose space new messages have taken. The retry
+// timer finds those that lose it in other ways. q.mu must be held, and apply must follow.
+func (q *Queue) displaceSuspects(t *turn) {
+	if q.sm.HasSuspects() && !q.retryPurged {
+		q.retrying += q.sm.RetryDisplaced(&t.fx)
+	}
 }
 
 // ReportOversized is for a session that delivers chunks, and so has no Delivery.Excess. Only the

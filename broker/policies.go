@@ -27,7 +27,10 @@ func (v *VHost) resolve(q *Queue, own *policy.Settings) *effective {
 }
 
 func newEffective(b *Broker, own *policy.Settings, g Governing) *effective {
-	return &effective{Settings: b.compatibility().Resolve(own, g.Definition, g.User, g.Operator), Governing: g}
+	s := &effective{Settings: b.compatibility().Resolve(own, g.Definition, g.User, g.Operator), Governing: g}
+	// At-least-once promises to keep every dead letter.
+	s.Config.SuspectsYield = b.opt.OversizedMessages != OversizedKeep && !s.AtLeastOnce()
+	return s
 }
 
 func (b *Broker) compatibility() policy.Compatibility {

@@ -123,7 +123,7 @@ func (p *queueForecast) reconfigure(old *effective, feeders func() []*Queue) {
 	}
 	// Retained dead letters get one last attempt under the new settings.
 	switch n := held[inventory.DeadLetters]; {
-	case old.DeadLetterExchange == nil: // they are oversized, and stay until a target accepts them
+	case old.DeadLetterExchange == nil: // they are oversized, and report counts those that lose their space
 	case s.DeadLetterExchange == nil:
 		p.Lost[inventory.DeadLetters] = n
 	case old.AtLeastOnce() && !s.AtLeastOnce():

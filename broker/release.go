@@ -23,7 +23,8 @@ func (ch *Channel) ReleaseOnClose(except []uint64) {
 
 // closeCounts reports whether the close of the channel is a failed attempt for a delivery.
 func (ch *Channel) closeCounts(s *slot) bool {
-	if ch.conn.InHandover() || s.Consumer != nil && s.Consumer.spares || s.Entry.Oversized {
+	oversized := s.Entry.Oversized && ch.conn.b.sparesOversized()
+	if ch.conn.InHandover() || s.Consumer != nil && s.Consumer.spares || oversized {
 		return false
 	}
 	if ch.countedOnClose == nil {

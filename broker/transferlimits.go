@@ -24,8 +24,9 @@ const (
 	GuardOff
 )
 
-// admit returns the reason why a bounded queue must not get a message, or nil.
-func (x *transfer) admit(q *Queue, hasRoom bool) *Error {
+// admit returns the reason why a bounded queue must not get a message, or nil. displaced is the number
+// of retained oversized messages whose space it needs.
+func (x *transfer) admit(q *Queue, hasRoom bool, displaced int) *Error {
 	cfg := &q.settings.Load().Config
 	const fix = `; the remaining messages stay in the source queue. %s, or add --allow-drops ("allow_drops": true)`
 	switch {
@@ -33,6 +34,13 @@ func (x *transfer) admit(q *Queue, hasRoom bool) *Error {
 	case !hasRoom && cfg.Overflow != queue.DropHead:
 		return refusal{q: q, why: full}.err(1)
 	case x.AllowDrops:
+	case displaced > 0:
+		x.stopped[q] = refuse(ResourceError, "%s is full and would drop messages that it retains because of their size"+fix,
+			queueName(q.name, q.vhost), "Give it a dead-letter queue")
+	case x.mayOverflow && q.deadLettersExcess():
+	case x.guardsLosses() && q.deadLettersExcess() && (!hasRoom || cfg.MessageTTL == 0):
+		x.stopped[q] = refuse(ResourceError, "%s would drop messages, because no dead-letter queue is certain to have room for them"+fix,
+			queueName(q.name, q.vhost), "Raise its limits, check its dead-letter queue")
 	case !hasRoom:
 		x.stopped[q] = refuse(ResourceError, "%s is full and would drop messages"+fix, queueName(q.name, q.vhost), "Raise its length limit")
 	case cfg.MessageTTL == 0:
@@ -44,13 +52,14 @@ func (x *transfer) admit(q *Queue, hasRoom bool) *Error {
 // admitNow is admit for the queue as it is. q.mu must be held.
 func (x *transfer) admitNow(q *Queue, m *message.Message) *Error {
 	s, size := q.settings.Load(), len(m.Body())
-	switch {
-	case !q.isBounded(s):
+	if !q.isBounded(s) {
 		return nil
-	case s.Config.Overflow == queue.DropHead: // a consumer's room does not count, because it may leave
-		return x.admit(q, q.sm.HasRoom(&s.Config, 1, int64(size)))
 	}
-	return x.admit(q, !q.sm.Rejects(size))
+	displaced := q.sm.Displaces(&s.Config, 1, int64(size))
+	if s.Config.Overflow == queue.DropHead { // a consumer's room does not count, because it may leave
+		return x.admit(q, q.sm.HasRoom(&s.Config, 1, int64(size)), displaced)
+	}
+	return x.admit(q, !q.sm.Rejects(size), displaced)
 }
 
 // admitAll asks all destinations of a message first. Otherwise a repeated replay would duplicate the
@@ -81,17 +90,25 @@ func (x *transfer) NeedsBodies() bool {
 	if x.Deed == Delete || x.Stopped() {
 		return false
 	}
-	// A preview needs them for the origin, the priority or the size in a stream.
-	return x.forecast == nil || x.Deed == Replay || x.AllowDrops || x.queue(x.To).q.IsStream()
+	// A preview needs them for the origin, the priority, the size in a stream or a dead letter's route.
+	if x.forecast == nil || x.Deed == Replay || x.AllowDrops {
+		return true
+	}
+	to := x.queue(x.To).q
+	return to.IsStream() || x.guardsLosses() && to.deadLettersExcess()
 }
 
 // preview adds a message to the forecast instead of the batch.
 func (x *transfer) preview(m *Browsed, pick *picked) {
 	f, queues := x.forecast, pick.to
+	if f.guarded != nil && x.NeedsBodies() && m.Msg != nil && f.addWithoutLoss(m.Msg, pick) {
+		x.result.Done++
+		return
+	}
 	var e *Error
 	for _, q := range queues {
 		if p := f.of(q); q.isBounded(p.settings) {
-			e = cmp.Or(e, x.admit(q, p.hasRoom(m.Size)))
+			e = cmp.Or(e, x.admit(q, p.hasRoom(m.Size), p.displaces(1, m.Size)))
 		}
 	}
 	if e != nil {
@@ -105,10 +122,10 @@ func (x *transfer) preview(m *Browsed, pick *picked) {
 			p.add(m.Size)
 			continue
 		}
-		before := p.Lost.Total() + p.DeadLettered
-		moved := lineage{parent: f.intern(lineage{root: x.from}), transfer: x}
-		p.force(m.Msg, queue.Source{Lineage: f.intern(moved), Place: pick.place})
-		x.result.Dropped += p.Lost.Total() + p.DeadLettered - before
+		dropped := func() int { return p.Lost.Total() + p.DeadLettered + p.displaces(0, 0) }
+		before := dropped()
+		p.force(m.Msg, f.sourceOf(x, pick))
+		x.result.Dropped += dropped() - before
 	}
 }
 

@@ -41,7 +41,8 @@ func reportQueueFaults(f broker.Faults, v *broker.QueueView, found func(severity
 			// Other queues may share the dead-letter queue.
 			replay := ctlCommand("replay --source-queue "+shellWord(v.Name), v.VHost, "DEAD_LETTER_QUEUE")
 			advice = "Set a dead-letter exchange with a bound queue, which then receives them. " +
-				fmt.Sprintf(`Raise the client's size limit, and run "%s".`, replay)
+				fmt.Sprintf(`Raise the client's size limit, and run "%s".`, replay) +
+				" Until then, a TTL or a length limit can drop them, unless the broker has --oversized-messages keep."
 			summary = "The queue keeps messages that may be too large for its consumers."
 		}
 		found(api.Warning, "dead-letters-retained", summary,

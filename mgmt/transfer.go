@@ -105,6 +105,7 @@ func transferOf(b body, deed broker.Deed, preview bool) (*broker.Transfer, error
 	if err != nil {
 		return nil, err
 	}
+	a.ForbidDrops = b["allow_drops"] != nil && !a.AllowDrops
 	return a, readSelection(b, a)
 }
 

@@ -22,13 +22,30 @@ func (c *Config) Bounded() bool { return c.MaxLength >= 0 || c.MaxBytes >= 0 || 
 // HasRoom reports whether the queue stays within the length limits of cfg with n more messages, whose
 // bodies have the given size together, even if no consumer takes any.
 func (q *Queue) HasRoom(cfg *Config, n int, bytes int64) bool {
-	waiting, waitingBytes := q.Retries()
-	if cfg.Overflow != DropHead {
-		retained, retainedBytes := q.Retained()
-		waiting, waitingBytes = q.Delayed()+retained, q.DelayedBytes()+retainedBytes
+	messages, excessBytes := q.excess(cfg, n, bytes)
+	return messages == 0 && excessBytes == 0
+}
+
+// excess returns by how much the messages of HasRoom exceed each limit.
+func (q *Queue) excess(cfg *Config, n int, bytes int64) (messages, excessBytes int64) {
+	waiting, waitingBytes := q.waitingWithin(cfg)
+	if cfg.MaxLength >= 0 {
+		messages = max(int64(q.ready.n+waiting+n)-cfg.MaxLength, 0)
 	}
-	return (cfg.MaxLength < 0 || int64(q.ready.n+waiting+n) <= cfg.MaxLength) &&
-		(cfg.MaxBytes < 0 || q.ready.bytes+waitingBytes+bytes <= cfg.MaxBytes)
+	if cfg.MaxBytes >= 0 {
+		excessBytes = max(q.ready.bytes+waitingBytes+bytes-cfg.MaxBytes, 0)
+	}
+	return messages, excessBytes
+}
+
+// waitingWithin returns the messages that count toward the length limits of cfg without being ready.
+func (q *Queue) waitingWithin(cfg *Config) (n int, bytes int64) {
+	if cfg.Overflow == DropHead {
+		return q.Retries()
+	}
+	retained, retainedBytes := q.Retained()
+	suspects := q.yielding(cfg)
+	return q.Delayed() + retained - suspects.n, q.DelayedBytes() + retainedBytes - suspects.bytes
 }
 
 // Shrinks reports whether Reconfigure may remove messages that would otherwise stay.

@@ -88,6 +88,8 @@ type Config struct {
 	// StrictPriorities gives a quorum queue one level for each priority, as in RabbitMQ 4.3. Messages
 	// expire at the head of every level.
 	StrictPriorities bool
+	// SuspectsYield subjects large retained dead letters to the TTL and the limits; see suspects.go.
+	SuspectsYield bool
 	// FreeReturns keeps requeues that are not failures from counting toward the delivery limit.
 	FreeReturns   bool
 	DeliveryLimit int64 // redeliveries until a message is dead-lettered, None: no limit
@@ -256,6 +258,7 @@ type Queue struct {
 
 	retained *ready // dead letters that wait for a retry; nil when there are none
 	requeues uint64 // see Requeues
+	suspects suspectCount
 
 	debug debug
 }
@@ -543,13 +546,12 @@ func (q *Queue) expiry(m *message.Message, now int64) int64 {
 func (q *Queue) refuses(size int64, transit bool) bool {
 	n, bytes := int64(q.ready.n)+1, q.ready.bytes+size
 	maxLength, maxBytes := q.cfg.MaxLength, q.cfg.MaxBytes
-	// Delayed messages and retained dead letters take their share of the limits.
-	retained, retainedBytes := q.Retained()
+	waiting, waitingBytes := q.waitingWithin(&q.cfg)
 	if maxLength >= 0 {
-		maxLength = max(maxLength-int64(q.Delayed()+retained), 0)
+		maxLength = max(maxLength-int64(waiting), 0)
 	}
 	if maxBytes >= 0 {
-		maxBytes = max(maxBytes-q.DelayedBytes()-retainedBytes, 0)
+		maxBytes = max(maxBytes-waitingBytes, 0)
 	}
 	if limit := maxLength; limit >= 0 && n > limit {
 		if limit == 0 || !transit || !q.consumers.haveRoom(uint64(n-limit)) {
@@ -973,6 +975,7 @@ func (q *Queue) Purge() Backlog {
 func (q *Queue) detach() Backlog {
 	b := Backlog{q.ready.detach(), q.delays, q.retained}
 	q.delays, q.retained, q.retains = nil, nil, false
+	q.suspects = suspectCount{}
 	return b
 }
 

@@ -27,7 +27,7 @@ func (q *Queue) Rejects(size int) bool {
 }
 
 // Retain keeps a dead letter that could not be forwarded, and returns its new state. Consumers do
-// not see it. It counts towards the limits of a queue that rejects publishes.
+// not see it. It counts towards the limits of a queue that rejects publishes, unless it yields.
 func (q *Queue) Retain(d Dead) State {
 	d.Entry.Death = uint8(d.Reason) + 1
 	q.rankLast(&d.Entry)
@@ -39,6 +39,7 @@ func (q *Queue) retain(e *Entry) {
 	if q.retained == nil {
 		q.retained, q.retains = new(ready), true
 	}
+	q.suspects.count(e, 1)
 	q.retained.ripen(e)
 }
 
@@ -47,6 +48,7 @@ func (q *Queue) RetainFirst(e Entry) {
 	if q.retained == nil {
 		q.retained, q.retains = &ready{plain: level{ripe: &fifo{ripe: true}}}, true
 	}
+	q.suspects.count(&e, 1)
 	q.retained.requeue(&e)
 }
 
@@ -55,6 +57,7 @@ func (q *Queue) Retry(maxCount int, maxBytes int64, out *Effects) {
 	for ; maxCount > 0 && maxBytes > 0 && q.retained != nil; maxCount-- {
 		e := q.retained.head()
 		maxBytes -= int64(e.Size)
+		q.suspects.count(e, -1)
 		out.Dead = append(out.Dead, Dead{Entry: *e, Reason: Reason(e.Death - 1)})
 		if q.retained.pop(); q.retained.n == 0 {
 			q.retained, q.retains = nil, false

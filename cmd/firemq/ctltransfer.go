@@ -28,6 +28,7 @@ type transfer struct {
 	selection                string
 	all, through, allowDrops bool
 	limit, rate              int
+	given                    func(flag string) bool
 }
 
 func (x *ctl) transferVerbs() []*cobra.Command {
@@ -44,6 +45,7 @@ func (x *ctl) transferVerb(action, participle, use, short string) *cobra.Command
 	c := x.verb(use, short, v.run)
 	v.filter.flags(c)
 	f := c.Flags()
+	v.given = f.Changed
 	f.Int64SliceVar(&v.sequences, "sequence", nil, "comma-separated sequence `numbers`, as shown by browse")
 	f.StringVar(&v.selection, "selection", "", "select only messages that existed when --dry-run or browse --json printed this `token`")
 	f.BoolVar(&v.all, "all", false, "select all messages, unless a filter is given")
@@ -129,8 +131,8 @@ func (v *transfer) body(args []string) (map[string]any, error) {
 	if v.through {
 		body["through_exchange"] = true
 	}
-	if v.allowDrops {
-		body["allow_drops"] = true
+	if v.given("allow-drops") { // the broker has the default
+		body["allow_drops"] = v.allowDrops
 	}
 	return body, nil
 }

@@ -87,7 +87,7 @@ function treat(vhost, queue, name, { picked = [], selection, filter, limit = 100
   ];
   /** @type {import("./preview.js").Perform} */
   const perform = async ({ where, body }, { transfer: shown }, progress, { rate = Infinity }) => {
-    const pinned = { ...body, selection: shown.selection, allow_drops: shown.dropped > 0 ? body.allow_drops : undefined };
+    const pinned = { ...body, selection: shown.selection, allow_drops: body.allow_drops && shown.dropped > 0 };
     const total = { done: 0, failed: 0, dropped: 0, more: true };
     const unfinished = () => total.more && total.done < shown.done;
     const stop = new AbortController(); // it lets the current request finish, so the count is exact

@@ -3,6 +3,7 @@ package browse
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -39,7 +40,24 @@ type Cursor struct {
 	Stage Stage
 	place queue.Place // unacked messages use only Seq; in a stream, Seq is the next offset
 
-	selection Selection // of a transfer, so that all its requests cover the same messages
+	selection  Selection // of a transfer, so that all its requests cover the same messages
+	streamRoom uint64    // of a transfer: StreamRoom plus 1, or 0 for no limit
+}
+
+// StreamRoom returns the bytes that a transfer may still add to streams, or math.MaxInt64.
+func StreamRoom(c Cursor) int64 {
+	if c.streamRoom == 0 {
+		return math.MaxInt64
+	}
+	return int64(c.streamRoom - 1)
+}
+
+// SetStreamRoom is the inverse of StreamRoom. A negative room counts as 0.
+func SetStreamRoom(c *Cursor, bytes int64) {
+	c.streamRoom = 0
+	if bytes < math.MaxInt64 {
+		c.streamRoom = uint64(max(bytes, 0)) + 1
+	}
 }
 
 // Before returns the cursor before all messages of a stage.
@@ -64,6 +82,9 @@ func After(m *Browsed) Cursor { return Cursor{Stage: m.Stage, place: m.place} }
 // String encodes the cursor for clients.
 func (c Cursor) String() string {
 	text := fmt.Sprintf("%s.%d.%d.%d.%s", c.Stage, c.place.Priority, c.place.Key, c.place.Seq, c.selection)
+	if c.streamRoom != 0 {
+		return fmt.Sprintf("%s.%d", text, c.streamRoom)
+	}
 	return strings.TrimSuffix(text, ".")
 }
 
@@ -71,8 +92,13 @@ func (c Cursor) String() string {
 func ParseCursor(s string) (c Cursor, err error) {
 	parts := strings.Split(s, ".")
 	bad := errors.New("invalid cursor: use the cursor of the previous response")
+	var streamRoom uint64
+	if len(parts) == 6 {
+		streamRoom, err = strconv.ParseUint(parts[5], 10, 63)
+		parts = parts[:5]
+	}
 	var selection Selection
-	if len(parts) == 5 {
+	if len(parts) == 5 && err == nil {
 		selection, err = ParseSelection(parts[4])
 		parts = parts[:4]
 	}
@@ -86,5 +112,5 @@ func ParseCursor(s string) (c Cursor, err error) {
 	if !ok || e1 != nil || e2 != nil || e3 != nil {
 		return c, bad
 	}
-	return Cursor{stage, queue.Place{Delayed: stage == StageDelayed, Priority: uint8(priority), Key: key, Seq: seq}, selection}, nil
+	return Cursor{stage, queue.Place{Delayed: stage == StageDelayed, Priority: uint8(priority), Key: key, Seq: seq}, selection, streamRoom}, nil
 }

@@ -29,6 +29,8 @@ type Transfer struct {
 	Through bool
 	// AllowDrops continues when a destination drops or dead-letters messages to make room.
 	AllowDrops bool
+	// ForbidDrops overrides a broker that makes AllowDrops the default.
+	ForbidDrops bool
 	// Selection limits the action to the messages of a preview or a page. A cursor that continues a
 	// transfer has its own.
 	Selection Selection

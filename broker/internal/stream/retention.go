@@ -156,6 +156,31 @@ func (l *Log) WouldExpire(c Config) uint64 {
 	return before - min(l.statsAt(&after).Messages, before)
 }
 
+// AppendedBytes returns the position of the stream's end, which retention does not change.
+func (l *Log) AppendedBytes() int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.bufferedEnd()
+}
+
+// Headroom returns how many bytes can be appended before Config.MaxBytes removes the first of them.
+// The limit counts only what follows their segment.
+func (l *Log) Headroom() int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.config.MaxBytes < 0 {
+		return math.MaxInt64
+	}
+	if l.config.SegmentAge > 0 || l.offloads() { // the segment can be closed at any size
+		return l.config.MaxBytes
+	}
+	free := l.config.segmentBytes()
+	if n := len(l.segments); n > 0 && l.segments[n-1].number == l.stateSegment {
+		free = max(free-(l.bufferedEnd()-l.segments[n-1].base), 0)
+	}
+	return free + min(l.config.MaxBytes, math.MaxInt64-free)
+}
+
 // beyondMaxAge returns how many of the oldest segments Config.MaxAge removes.
 func (l *Log) beyondMaxAge(now int64) int {
 	aged := l.agedSegments(now, l.config.MaxAge)
