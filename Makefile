@@ -1,8 +1,13 @@
 # The targets in this file need only Go. "make help" also lists those in make/, which install more.
 
-# With these settings, all targets and all clones share the build cache.
-export CGO_ENABLED = 0
-export GOFLAGS    := $(shell go env GOFLAGS) -trimpath
+# Tests use Go's default flags, so they share the build cache with "go install" and "go test".
+# These targets build the broker as a release does, and so does .ci/run.
+STATIC = build bench bench-% scale pressure profile
+$(STATIC): export CGO_ENABLED = 0
+$(STATIC): export GOFLAGS := $(shell go env GOFLAGS) -trimpath
+
+# Each target selects its tests itself, so tier.Load must not skip them.
+export FIREMQ_LOAD_TESTS = 1
 
 TEST_BIN = $(CURDIR)/.cache/bin/firemq
 SUITE    = $(WORKSPACE) FIREMQ_BIN=$(TEST_BIN) .cache/bin/suite
@@ -14,7 +19,7 @@ MODULES   = . test bench/paired $(patsubst %/go.mod,%,$(wildcard examples/go/*/g
 GO_WORK   = .cache/workspace/go.work
 WORKSPACE = GOWORK=$(CURDIR)/$(GO_WORK)
 
-.PHONY: build test test-system test-load test-list test-binary clean help
+.PHONY: build test test-system test-load stress test-stress test-list test-binary clean help
 .DELETE_ON_ERROR:
 
 ## Build: The static binary ./firemq
@@ -33,6 +38,11 @@ test-system: test-binary
 test-load: test-binary
 	$(SUITE) load
 
+## Check: The tests of "make test" in random order, and then the fast ones COUNT (12) times
+stress: test-stress
+test-stress: test-binary
+	FIREMQ_STRESS_COUNT=$(COUNT) $(SUITE) stress
+
 ## Check: Print every Go test with its CI job
 test-list: test-binary
 	@$(SUITE) -list
@@ -43,7 +53,7 @@ $(GO_WORK): Makefile $(wildcard examples/go $(MODULES:%=%/go.mod))
 	cd $(@D) && GOWORK=$$PWD/$$$$.work go work init $(MODULES:%=../../%) && mv $$$$.work go.work
 
 test-binary: $(GO_WORK)
-	go build -o $(TEST_BIN) ./cmd/firemq
+	GOGC=400 go build -o $(TEST_BIN) ./cmd/firemq
 	go build -C test -o ../.cache/bin/suite ./internal/suite
 
 ## Build: Remove all build results and installed dependencies

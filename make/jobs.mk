@@ -2,9 +2,9 @@
 # what it needs. test/internal/suite/plan.go assigns the Go tests to the jobs.
 
 # The last release.
-PREVIOUS = 613e8ed6
+PREVIOUS = c33d6978
 # The earlier releases have older cluster versions, so an upgrade from them also tests a change of that version.
-UPGRADE_FROM = $(PREVIOUS) 942d8bf1 ac3322e
+UPGRADE_FROM = $(PREVIOUS) 613e8ed6 942d8bf1 ac3322e
 # The release whose chart the Kubernetes job upgrades: the first in test/packaging/kube/helm.py.
 CHART_FROM = 942d8bf1
 # The last release that cannot read offloaded segments.
@@ -13,7 +13,7 @@ TIERED_FROM = 613e8ed6
 SUITE_JOBS = oracle oracle-next clients sdks bucket race more-clients more-sdks more-race peers integrations clock root tiered
 JOBS       = $(SUITE_JOBS) upgrade allocs platforms packaging kubernetes
 
-.PHONY: deps test-interop oracle race $(JOBS:%=test-%) $(JOBS:%=%-deps) test-deps system-deps load-deps
+.PHONY: deps test-interop oracle race $(JOBS:%=test-%) $(JOBS:%=%-deps) test-deps system-deps load-deps stress-deps
 
 # In a job, a missing client is a failure. Under plain "go test", its test is skipped.
 $(SUITE_JOBS:%=test-%): test-%: %-deps test-binary

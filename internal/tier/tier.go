@@ -20,11 +20,12 @@ func System(t testing.TB) {
 }
 
 // Load marks a test that saturates the machine, or whose result depends on real time or memory.
-// "make test-load" runs it with nothing beside it.
+// "make test-load" runs it with nothing beside it. A plain "go test" may share the machine, so it
+// skips the test.
 func Load(t testing.TB) {
-	if testing.Short() {
+	if testing.Short() || os.Getenv("FIREMQ_LOAD_TESTS") == "" {
 		t.Helper()
-		t.Skip("runs in make test-load")
+		t.Skip("runs in make test-load, or with FIREMQ_LOAD_TESTS=1")
 	}
 }
 

@@ -79,7 +79,7 @@ func defaultJob(t test) string {
 		return "root"
 	case t.tier == loadTier:
 		return "load"
-	case t.tier == systemTier, t.module == "test":
+	case t.tier == systemTier, t.module != ".":
 		return "system"
 	}
 	return "test"

@@ -28,8 +28,12 @@ type test struct {
 	buildsRace bool // on this platform with the race detector
 	buildsInCI bool // on Linux
 
-	job string // set by assign
+	job     string  // set by assign
+	seconds float64 // its duration in an earlier step of the job, or 0
 }
+
+// id is the key of the test in a tally.
+func (t test) id() string { return t.dir + " " + t.name }
 
 var (
 	testName    = regexp.MustCompile(`^(Test|Fuzz)($|[^a-z])`)

@@ -10,10 +10,12 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"runtime"
 	"slices"
+	"time"
 )
 
 func main() {
@@ -42,11 +44,37 @@ func run(args []string) error {
 		return nil
 	}
 
-	total := newTally()
-	for _, s := range jobs[args[0]] {
-		total.add(s.run(".", tests, os.Stdout))
+	return keepOutputOfFailure(".cache/failures", args[0], os.Stdout, func(w io.Writer) error {
+		return runSteps(".", jobs[args[0]], tests, w)
+	})
+}
+
+// keepOutputOfFailure copies a job's output to a new file in dir, and removes that if the job passes.
+// An interrupted job thus keeps its output too.
+func keepOutputOfFailure(dir, job string, w io.Writer, run func(io.Writer) error) error {
+	if err := os.MkdirAll(dir, 0o777); err != nil {
+		return err
 	}
-	total.summarize(os.Stdout)
+	log, err := os.CreateTemp(dir, job+time.Now().Format("-20060102-150405-*.log"))
+	if err != nil {
+		return err
+	}
+	err = errors.Join(run(io.MultiWriter(log, w)), log.Close())
+	if err != nil {
+		return fmt.Errorf("%w; the output is in %s", err, log.Name())
+	}
+	return os.Remove(log.Name())
+}
+
+func runSteps(root string, steps []step, tests []test, w io.Writer) error {
+	total := newTally()
+	for _, s := range steps {
+		total.add(s.run(root, tests, w))
+		for i, t := range tests {
+			tests[i].seconds = total.times[t.id()]
+		}
+	}
+	total.summarize(w)
 	if total.failed > 0 {
 		return errors.New("tests failed")
 	}

@@ -12,7 +12,10 @@ import (
 var jobs = map[string][]step{
 	// The three tiers, which need only Go. Process tests mostly wait, so more run at once than there
 	// are cores.
-	"test":   {{selects: of("test"), short: true, packages: runtime.NumCPU() + 1, parallel: 4}},
+	"test": {
+		{selects: isPackageTest, together: true, short: true, packages: runtime.NumCPU() + 1, parallel: 4},
+		{selects: isQuickProcessTest, short: true, packages: runtime.NumCPU() + 1, parallel: 4},
+	},
 	"system": {{selects: of("system"), packages: 3, parallel: 6}},
 	"load": {
 		{selects: of("load"), newSeed: true, packages: 1, parallel: 1},
@@ -34,7 +37,12 @@ var jobs = map[string][]step{
 
 	// These repeat tests of other jobs.
 	"oracle-next": {{selects: dependsOnSeries, packages: 2, parallel: 2}},
-	"race":        {{selects: isCore, race: true, short: true, packages: 2, parallel: 2}},
+	"race":        {{selects: isCore, together: true, race: true, short: true, packages: 2, parallel: 2}},
+	"stress": {
+		{selects: isPackageTest, together: true, shuffle: true, short: true, packages: 2 * runtime.NumCPU(), parallel: 4},
+		{selects: isQuickProcessTest, shuffle: true, short: true, packages: 2 * runtime.NumCPU(), parallel: 4},
+		{selects: isFast, repeat: true, shuffle: true, short: true, packages: 2 * runtime.NumCPU(), parallel: 4},
+	},
 	"more-race": {
 		{selects: raceTestsOf("test", "system", "more-clients"), race: true, packages: 2, parallel: 2},
 		{selects: of("oracle"), race: true, packages: 1, parallel: 2}, // its FireMQ is in the test process
@@ -51,14 +59,13 @@ var interopPackages = []string{
 
 // rules has the exceptions from defaultJob. The first match counts.
 var rules = []rule{
-	// The process tests of the first tier: each protocol, a kill, a failover and the fixtures.
+	// The process tests of the first tier: protocols, a kill and fixtures. It omits the packages with
+	// Kafka's client libraries, which take long to compile.
 	{"test", "test/compat/go", "PersistentConfirm"},
 	{"test", "test/mqttstomp", "PropertiesCrossProtocols *OpensWhole"}, // also AMQP 1.0 and FMQ1
 	{"test", "test/stream", "GoClient"},
-	{"test", "test/kafka", "OtherProtocols RetryAfterFailover *OpensWhole *OfFormat*"},
 	{"test", "test/crash", "Kill *OpenWhole* *OpensWhole"},
-	{"test", "test/cluster", "BackupOfThePreviousReleaseIsRestored"},
-	{"test", "test/internal/suite", "Every* CIRunsEveryJob Assignment Batches Omitted* Tally"},
+	{"test", "test/internal/suite", "Every* CIRunsEveryJob Assignment OutputOf* Omitted* Tally"},
 
 	{"load", "test/pressure", "*"},
 	{"load", "test/scale", "*"},
@@ -83,7 +90,6 @@ var rules = []rule{
 	{"clients", "test/stream", "InteropJavaClient"},
 	{"clients", "test/kafka", "InteropClients"},
 
-	{"more-sdks", "test/conformance", "TypeScriptInChromium"},
 	{"sdks", "test/compat", "Python* TypeScript* Documents"},
 	{"sdks", "test/conformance", "Go InteropPython TypeScript* BrokenDrivers Usage"},
 	{"more-sdks", "test/compat", "Rust* Package* *Example*"},
@@ -135,6 +141,13 @@ func of(job string) func(test) bool {
 	return func(t test) bool { return t.job == job }
 }
 
+// isPackageTest and isQuickProcessTest select the two parts of the first tier.
+func isPackageTest(t test) bool      { return t.job == "test" && t.module == "." }
+func isQuickProcessTest(t test) bool { return t.job == "test" && t.module != "." }
+
+// isFast selects the first tier's tests that an earlier step has found cheap to repeat.
+func isFast(t test) bool { return t.job == "test" && t.seconds < 0.5 }
+
 // dependsOnSeries selects the tests that are repeated with the next series of RabbitMQ.
 func dependsOnSeries(t test) bool {
 	return t.job == "oracle" || t.name == "TestInteropMigrateStates" || t.name == "TestRandomCombinations"
@@ -145,8 +158,7 @@ func isSeeded(t test) bool { return t.job == "test" && t.seeded }
 
 // longUnderRace matches the simulations that the race detector slows down most. They run with it
 // in the job more-race.
-var longUnderRace = regexp.MustCompile(
-	`^Test(Simulation|ConsumerProtocolSimulation|CrashAtEvery|NoFlippedBit|EveryDamageIsDetected|DiskBudgetHolds)`)
+var longUnderRace = regexp.MustCompile(`^Test(Simulation|CrashAtEvery|NoFlippedBit|DiskBudgetHolds)`)
 
 func isCore(t test) bool {
 	return t.job == "test" && !longUnderRace.MatchString(t.name) && slices.ContainsFunc(corePackages, func(dir string) bool {

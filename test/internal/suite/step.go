@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
-	"path"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -26,15 +25,18 @@ type step struct {
 	race     bool // go test -race
 	newSeed  bool // choose FIREMQ_SEED at random, unless it is set
 
-	// These are set by run.
-	env        []string
-	binaryDirs map[string]string // by package
+	// together runs all packages in one go command, as "go test -short ./..." does. Go may then reuse
+	// earlier results, so the tests must be in the root module and must not run the broker binary.
+	together bool
+	shuffle  bool // go test -shuffle
+	repeat   bool // run each test FIREMQ_STRESS_COUNT times
+
+	env []string // set by run
 }
 
 // run reports each package on w when it ends.
 func (s step) run(root string, tests []test, w io.Writer) *tally {
-	// The compiler and the linker otherwise spend much time in GC. runBatch unsets it for the tests.
-	s.env = append(os.Environ(), "GOGC=400")
+	s.env = os.Environ()
 	if s.race {
 		s.env = append(s.env, "CGO_ENABLED=1")
 	}
@@ -43,20 +45,22 @@ func (s step) run(root string, tests []test, w io.Writer) *tally {
 		s.env = append(s.env, "FIREMQ_SEED="+seed)
 		fmt.Fprintln(w, "FIREMQ_SEED="+seed)
 	}
-	s.binaryDirs = binaryDirs(tests, s.race)
 	packages := s.group(tests, w)
+	if s.together && len(packages) > 0 {
+		return s.runTogether(root, slices.Concat(packages...), tests, w)
+	}
 	s.compile(root, packages)
 
 	var mu sync.Mutex // guards total and w
 	total := newTally()
 	var running sync.WaitGroup
 	slots := make(chan struct{}, s.packages)
-	for _, tests := range s.batch(packages, tests) {
+	for _, tests := range packages {
 		slots <- struct{}{}
 		running.Go(func() {
 			defer func() { <-slots }()
 			var report bytes.Buffer
-			result := s.runBatch(root, tests, &report)
+			result := s.runPackage(root, tests, &report)
 			mu.Lock()
 			defer mu.Unlock()
 			total.add(result)
@@ -89,56 +93,6 @@ func (s step) group(tests []test, w io.Writer) [][]test {
 	})
 }
 
-// binaryDirs returns the directory that keeps each package's test binary, relative to the repository.
-// Linking takes a third of the first tier's CPU time, and go test skips it for a binary that is up to
-// date. It names a binary after the last element of the import path, so packages with the same last
-// element get different directories.
-func binaryDirs(tests []test, race bool) map[string]string {
-	parent := ".cache/test-binaries"
-	if race {
-		parent += "-race"
-	}
-	dirs := map[string]string{}
-	namesakes := map[string]int{}
-	for _, t := range tests {
-		if dirs[t.dir] == "" {
-			name := path.Base(path.Join(module, t.dir))
-			namesakes[name]++
-			dirs[t.dir] = fmt.Sprintf("%s/%d", parent, namesakes[name])
-		}
-	}
-	return dirs
-}
-
-// batchTests is the most tests that several packages contribute to one go command.
-const batchTests = 50
-
-// batch joins small packages of a short step, whose tests take less time than the start of a go
-// command. A package that also has other tests stays alone, because a batch shares one -run pattern.
-func (s step) batch(packages [][]test, all []test) (batches [][]test) {
-	counts := map[string]int{}
-	for _, t := range all {
-		counts[t.dir]++
-	}
-	// One go command has one module and one output directory.
-	type key struct{ module, binaryDir string }
-	open := map[key]int{} // the index of the latest batch that can grow
-	for _, tests := range packages {
-		first := tests[0]
-		if s.short && len(tests) == counts[first.dir] {
-			k := key{first.module, s.binaryDirs[first.dir]}
-			i, exists := open[k]
-			if exists && len(batches[i])+len(tests) <= batchTests {
-				batches[i] = slices.Concat(batches[i], tests)
-				continue
-			}
-			open[k] = len(batches)
-		}
-		batches = append(batches, tests)
-	}
-	return batches
-}
-
 // inModule returns the test's package as an argument of a go command in its module.
 func (t test) inModule() string { return "./" + strings.TrimPrefix(t.dir, t.module) }
 
@@ -156,34 +110,64 @@ func (s step) compile(root string, packages [][]test) {
 	}
 }
 
-// runBatch runs tests of one module, one package at a time. Each test must report a result.
-func (s step) runBatch(root string, tests []test, w io.Writer) *tally {
-	var names, dirs []string
+// runTogether names the tests to skip, because a list of those to run would invalidate the cached
+// results of all packages with each new test.
+func (s step) runTogether(root string, selected, all []test, w io.Writer) *tally {
+	var skipped []test
+	for _, t := range all {
+		samePackage := func(other test) bool { return other.dir == t.dir }
+		if !s.selects(t) && t.tier == "" && slices.ContainsFunc(selected, samePackage) {
+			skipped = append(skipped, t)
+		}
+	}
+	result := s.goTest(root, selected, w, fmt.Sprint("-p=", s.packages), "-skip="+anyOf(skipped))
+	for _, t := range all {
+		if t.tier != "" { // it has skipped itself, and runs in another job
+			result.forgetSkip(t)
+		}
+	}
+	return result
+}
+
+// runPackage always sets -count, because Go's result cache does not track the broker binary.
+func (s step) runPackage(root string, tests []test, w io.Writer) *tally {
+	count := "1"
+	if s.repeat {
+		count = cmp.Or(os.Getenv("FIREMQ_STRESS_COUNT"), "12")
+	}
+	return s.goTest(root, tests, w, "-count="+count, "-exec=env -u GOWORK", "-run="+anyOf(tests))
+}
+
+// anyOf returns a regular expression for the names of the tests.
+func anyOf(tests []test) string {
+	var names []string
 	for _, t := range tests {
 		names = append(names, t.name)
+	}
+	return "^(" + strings.Join(names, "|") + ")$"
+}
+
+// goTest runs tests of one module, which the flags select. Each test must report a result.
+func (s step) goTest(root string, tests []test, w io.Writer, flags ...string) *tally {
+	var dirs []string
+	for _, t := range tests {
 		dirs = append(dirs, t.inModule())
 	}
 	dirs = slices.Compact(dirs)
 	timeout := "-timeout=20m"
-	if s.race && !s.short {
-		timeout = "-timeout=40m" // package broker takes 17 minutes on two slow cores
+	if s.race && !s.short || s.repeat {
+		timeout = "-timeout=40m" // with the race detector, package broker takes 17 minutes on two slow cores
 	}
-	toRoot, _ := filepath.Rel(tests[0].module, ".") // cannot fail for two relative paths
-	binaryDir := filepath.Join(toRoot, s.binaryDirs[tests[0].dir]) + string(filepath.Separator)
-	// Go's result cache does not track the broker binary, hence -count=1. "make lint" runs vet.
-	flags := []string{
-		"-json", "-count=1", "-vet=off", timeout, "-p=1", "-exec=env -u GOGC -u GOWORK",
-		"-o=" + binaryDir, "-ldflags=-s -w", // go test omits the debug information only without -o
-		fmt.Sprint("-short=", s.short), fmt.Sprint("-parallel=", s.parallel), "-run=^(" + strings.Join(names, "|") + ")$",
+	// "make lint" runs vet.
+	flags = append(flags, "-json", "-vet=off", timeout, fmt.Sprint("-short=", s.short), fmt.Sprint("-parallel=", s.parallel))
+	if s.shuffle {
+		flags = append(flags, "-shuffle=on")
 	}
-	cmd := s.command(root, tests[0].module, "test", append(flags, dirs...)...)
-	cmd.Stderr = w
-	events, err := cmd.Output()
 	result := newTally()
-	err = cmp.Or(result.read(bytes.NewReader(events), w), err)
+	err := result.follow(s.command(root, tests[0].module, "test", append(flags, dirs...)...), w)
 	var missing []string
 	for _, t := range tests {
-		if !slices.ContainsFunc(result.times, func(ran timing) bool { return ran.pkg == t.dir && ran.test == t.name }) {
+		if _, ran := result.times[t.id()]; !ran {
 			missing = append(missing, t.name)
 		}
 	}
@@ -201,7 +185,9 @@ func (s step) runBatch(root string, tests []test, w io.Writer) *tally {
 // which each would compile the broker again. The root module keeps the dependencies of a release.
 func (s step) command(root, module, verb string, args ...string) *exec.Cmd {
 	dir := filepath.Join(root, module)
-	cmd := exec.Command("go", append([]string{"-C", dir, verb, fmt.Sprint("-race=", s.race)}, args...)...)
+	// The compiler and the linker otherwise spend much time in GC. The tests keep the default.
+	const lessGC = "-toolexec=env GOGC=400"
+	cmd := exec.Command("go", append([]string{"-C", dir, verb, lessGC, fmt.Sprint("-race=", s.race)}, args...)...)
 	cmd.Env = s.env
 	if dir == filepath.Clean(root) {
 		cmd.Env = slices.Concat(s.env, []string{"GOWORK=off"})

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -108,20 +110,22 @@ func TestOmittedTestsAreReported(t *testing.T) {
 	}
 }
 
-func TestBatches(t *testing.T) {
-	all := []test{
-		{module: ".", dir: "a", job: "test"},
-		{module: ".", dir: "mixed", job: "test"},
-		{module: ".", dir: "mixed", job: "load"},
-		{module: "test", dir: "test/b", job: "test"},
-		{module: ".", dir: "z", job: "test"},
-		{module: ".", dir: "z/a", job: "test"}, // its binary has the same name as that of a
+func TestOutputOfAFailedRunIsKept(t *testing.T) {
+	dir := t.TempDir()
+	run := func(output string, result error) error {
+		return keepOutputOfFailure(dir, "test", io.Discard, func(w io.Writer) error {
+			fmt.Fprint(w, output)
+			return result
+		})
 	}
-	packages := [][]test{all[0:1], all[1:2], all[3:4], all[4:5], all[5:6]}
-	want := [][]test{{all[0], all[4]}, {all[1]}, {all[3]}, {all[5]}}
-	got := step{short: true, binaryDirs: binaryDirs(all, false)}.batch(packages, all)
-	if !slices.EqualFunc(got, want, slices.Equal) {
-		t.Errorf("got %v, want %v", got, want)
+	failure := run("the cause", errors.New("tests failed"))
+	must.Succeed(t, run("a later run", nil))
+	logs := must.Get(filepath.Glob(dir + "/*"))(t)
+	if len(logs) != 1 || !strings.Contains(fmt.Sprint(failure), logs[0]) {
+		t.Fatalf("the error is %v, and the logs are %v", failure, logs)
+	}
+	if got := string(must.Get(os.ReadFile(logs[0]))(t)); got != "the cause" {
+		t.Errorf("the log has %q", got)
 	}
 }
 
@@ -136,33 +140,48 @@ func TestStepReportsEveryKindOfFailure(t *testing.T) {
 	} {
 		root := tree(t, "p/a_test.go", `package p; import "testing"; func TestA(*testing.T) {}; `+source)
 		tests := must.Get(discover(root, runtime.GOOS))(t)
-		var report strings.Builder
-		got := step{selects: everyTest, packages: 1, parallel: 1}.run(root, tests, &report)
-		if !strings.HasPrefix(got.String(), want) {
-			t.Errorf("%s: %s, want %s\n%s", source, got, want, &report)
+		for _, together := range []bool{false, true} {
+			var report strings.Builder
+			got := step{selects: everyTest, together: together, packages: 1, parallel: 1}.run(root, tests, &report)
+			if !strings.HasPrefix(got.String(), want) {
+				t.Errorf("%s: %s, want %s\n%s", source, got, want, &report)
+			}
 		}
 	}
 }
 
-func TestStepLinksAgainOnlyAfterAChange(t *testing.T) {
+// runJob returns the output of a job in a tree.
+func runJob(t *testing.T, root, job string) string {
+	tests := must.Get(discover(root, runtime.GOOS))(t)
+	must.Succeed(t, assign(tests, nil))
+	var report strings.Builder
+	runSteps(root, jobs[job], tests, &report) // the report has the result
+	return report.String()
+}
+
+func TestFirstTierUsesTheResultCache(t *testing.T) {
 	tier.System(t)
-	const file, header = "test/p/a_test.go", `package p; import "testing"; `
-	root := tree(t, file, header+"func TestA(*testing.T) {}")
-	run := func(want string) os.FileInfo {
-		t.Helper()
-		var report strings.Builder
-		tests := must.Get(discover(root, runtime.GOOS))(t)
-		got := step{selects: everyTest, packages: 1, parallel: 1}.run(root, tests, &report)
-		if !strings.HasPrefix(got.String(), want) {
-			t.Fatalf("%s, want %s\n%s", got, want, &report)
-		}
-		return must.Get(os.Stat(filepath.Join(root, ".cache/test-binaries/1/p.test")))(t)
+	flags := strings.ReplaceAll(os.Getenv("GOFLAGS"), "-count=1", "")
+	t.Setenv("GOFLAGS", flags)
+	root := tree(t, "p/a_test.go", `package p; import "testing"
+		func TestA(*testing.T) {}
+		func TestOfAnotherJobAsRoot(t *testing.T) { t.Fail() }`)
+	runJob(t, root, "test")
+	if got := runJob(t, root, "test"); !strings.Contains(got, "(cached)") || !strings.Contains(got, "1 passed, 0 failed") {
+		t.Errorf("the second run:\n%s", got)
 	}
-	first := run("1 passed, 0 failed")
-	second := run("1 passed, 0 failed")
-	if !os.SameFile(first, second) {
-		t.Error("the unchanged package was linked again")
+	t.Setenv("GOFLAGS", flags+" -count=1")
+	if got := runJob(t, root, "test"); strings.Contains(got, "(cached)") {
+		t.Errorf("with -count=1:\n%s", got)
 	}
-	must.Succeed(t, os.WriteFile(filepath.Join(root, file), []byte(header+"func TestA(t *testing.T) { t.Fail() }"), 0o644))
-	run("0 passed, 1 failed")
+}
+
+func TestStressRepeatsAndShuffles(t *testing.T) {
+	tier.System(t)
+	t.Setenv("FIREMQ_STRESS_COUNT", "3")
+	root := tree(t, "p/a_test.go", `package p; import "testing"; var runs int
+		func TestA(t *testing.T) { runs++; if runs == 3 { t.Fail() } }`)
+	if got := runJob(t, root, "stress"); !strings.Contains(got, "3 passed, 1 failed") || !strings.Contains(got, "-test.shuffle ") {
+		t.Error(got)
+	}
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os/exec"
 	"slices"
 	"strings"
 )
@@ -30,16 +31,12 @@ type tally struct {
 	passed, failed, skipped int
 	skips                   map[string]string // test -> why
 	output                  map[string]*bytes.Buffer
-	times                   []timing // of top-level tests
-}
-
-type timing struct {
-	pkg, test string
-	seconds   float64
+	times                   map[string]float64 // the seconds of each top-level test
+	cached                  int                // packages whose results Go has reused
 }
 
 func newTally() *tally {
-	return &tally{skips: make(map[string]string), output: make(map[string]*bytes.Buffer)}
+	return &tally{skips: make(map[string]string), output: make(map[string]*bytes.Buffer), times: make(map[string]float64)}
 }
 
 func (t *tally) add(u *tally) {
@@ -47,15 +44,24 @@ func (t *tally) add(u *tally) {
 	t.failed += u.failed
 	t.skipped += u.skipped
 	maps.Copy(t.skips, u.skips)
-	t.times = append(t.times, u.times...)
+	maps.Copy(t.times, u.times)
+	t.cached += u.cached
+}
+
+// forgetSkip removes a test from the skipped ones.
+func (t *tally) forgetSkip(skipped test) {
+	if _, found := t.skips[skipped.id()]; found {
+		delete(t.skips, skipped.id())
+		t.skipped--
+	}
 }
 
 // summarize prints the ten slowest tests, the skipped ones and the totals.
 func (t *tally) summarize(w io.Writer) {
-	slices.SortFunc(t.times, func(a, b timing) int { return cmp.Compare(b.seconds, a.seconds) })
+	slowest := slices.SortedFunc(maps.Keys(t.times), func(a, b string) int { return cmp.Compare(t.times[b], t.times[a]) })
 	fmt.Fprintln(w, "slowest:")
-	for _, slow := range t.times[:min(10, len(t.times))] {
-		fmt.Fprintf(w, "  %6.1fs  %s %s\n", slow.seconds, slow.pkg, slow.test)
+	for _, name := range slowest[:min(10, len(slowest))] {
+		fmt.Fprintf(w, "  %6.1fs  %s\n", t.times[name], name)
 	}
 	if len(t.skips) > 0 {
 		fmt.Fprintln(w, "skipped:")
@@ -63,11 +69,29 @@ func (t *tally) summarize(w io.Writer) {
 	for _, name := range slices.Sorted(maps.Keys(t.skips)) {
 		fmt.Fprintf(w, "  %s: %s\n", name, t.skips[name])
 	}
+	if t.cached > 0 {
+		fmt.Fprintf(w, "%d packages are unchanged since they passed; GOFLAGS=-count=1 tests them again\n", t.cached)
+	}
 	fmt.Fprintln(w, t)
 }
 
 func (t *tally) String() string {
 	return fmt.Sprintf("%d passed, %d failed, %d skipped", t.passed, t.failed, t.skipped)
+}
+
+// follow runs go test -json, and reports each result as it arrives.
+func (t *tally) follow(cmd *exec.Cmd, w io.Writer) error {
+	events, err := cmd.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	cmd.Stderr = cmd.Stdout
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	err = t.read(events, w)
+	events.Close() // after an error, the command must not wait for a reader
+	return cmp.Or(err, cmd.Wait())
 }
 
 func (t *tally) read(r io.Reader, w io.Writer) error {
@@ -104,7 +128,7 @@ func (t *tally) event(e event, w io.Writer) {
 		out := t.output[key]
 		delete(t.output, key)
 		if e.Test != "" && !strings.Contains(e.Test, "/") {
-			t.times = append(t.times, timing{pkg, e.Test, e.Elapsed})
+			t.times[pkg+" "+e.Test] = e.Elapsed
 		}
 		switch {
 		case e.Test == "" && e.Action == "fail":
@@ -122,6 +146,9 @@ func (t *tally) event(e event, w io.Writer) {
 			if e.FailedBuild != "" {
 				t.failed++
 			}
+		case e.Test == "" && e.Action == "pass" && strings.Contains(out.String(), "\t(cached)"):
+			t.cached++
+			fmt.Fprintf(w, "ok    %-36s (cached)\n", pkg)
 		case e.Test == "" && e.Action == "pass":
 			fmt.Fprintf(w, "ok    %-36s %6.1fs\n", pkg, e.Elapsed)
 		case e.Test == "": // no test files
