@@ -18,6 +18,7 @@ type Auth struct {
 	APIBackends           []string // empty: Options.AuthBackends
 	MechanismsForSASLOnly bool
 	PermissionTTL         time.Duration
+	FireSCRAM             string // "auto" (or empty), "ordinary" or "all"
 
 	CacheBackend  string
 	CacheTTL      time.Duration
@@ -50,6 +51,8 @@ const (
 
 var backendNames = []string{auth.Internal, auth.InternalLoopback, auth.OAuth2, backendLDAP, backendHTTP, backendCache}
 
+var parseFireSCRAM = choiceOf("auto", "ordinary", "all")
+
 var authSettings = slices.Concat([]Setting{
 	{
 		Flag: "auth-backends", Section: "auth", Key: "backends", Default: "internal,oauth2", Arg: "names", kind: list,
@@ -70,6 +73,11 @@ var authSettings = slices.Concat([]Setting{
 		Flag: "auth-mechanisms-sasl-only", Section: "auth", Key: "mechanisms_sasl_only", Default: "false", kind: boolean,
 		Help:  "exempt MQTT and STOMP from auth.mechanisms, as RabbitMQ does",
 		apply: field(func(c *Config) *bool { return &c.Options.Auth.MechanismsForSASLOnly }, parseBool),
+	},
+	{
+		Flag: "auth-fire-scram", Section: "auth", Key: "fire_scram", Default: "auto", Arg: "passwords", kind: text,
+		Help:  "passwords that work with SCRAM over the FireMQ protocol: all, ordinary (not those from Kafka's tools), or auto (ordinary, but none if Kafka is on and PLAIN is off)",
+		apply: field(func(c *Config) *string { return &c.Options.Auth.FireSCRAM }, parseFireSCRAM),
 	},
 	{
 		Flag: "auth-permission-ttl", Section: "auth", Key: "permission_ttl", Default: "1m", Arg: "duration", kind: duration,
@@ -189,6 +197,9 @@ func (o *Options) usesBackend(name string) bool {
 
 // checkAuth rejects a list of backends that contradicts their settings.
 func (o *Options) checkAuth() error {
+	if _, err := parseFireSCRAM(cmp.Or(o.Auth.FireSCRAM, "auto")); err != nil {
+		return fmt.Errorf("invalid auth.fire_scram: %w", err)
+	}
 	_, invalid := parseBackends(strings.Join(slices.Concat(o.backends(), o.Auth.APIBackends), ","))
 	_, invalidCache := parseCacheBackend(cmp.Or(o.Auth.CacheBackend, auth.Internal))
 	tokens := o.OAuth.enabled()

@@ -17,8 +17,12 @@ import (
 func (s *Server) openBackends() error {
 	a := &s.opt.Auth
 	s.login.Mechanisms, s.login.MechanismsForSASLOnly = s.opt.AuthMechanisms, a.MechanismsForSASLOnly
+	noPlain := s.opt.AuthMechanisms != nil && !slices.Contains(s.opt.AuthMechanisms, "PLAIN")
 	// The FireMQ protocol always offers SCRAM, but its clients depend on that only without PLAIN.
-	s.login.SCRAMListener = s.opt.Kafka.enabled() || s.opt.AuthMechanisms != nil && !slices.Contains(s.opt.AuthMechanisms, "PLAIN")
+	s.login.SCRAMListener = s.opt.Kafka.enabled() || noPlain
+	// Up to release 0.2.0, a list such as EXTERNAL,SCRAM-SHA-512 confined passwords to Kafka.
+	s.login.SCRAMOnlyForKafka = cmp.Or(a.FireSCRAM, "auto") == "auto" && s.opt.Kafka.enabled() && noPlain
+	s.login.ShareKafkaCredentials = a.FireSCRAM == "all"
 	s.login.PermissionTTL = max(cmp.Or(a.PermissionTTL, defaultPermissionTTL), 0)
 	s.login.Anonymous = a.Anonymous.forBroker()
 	s.login.AnonymousMQTT = a.MQTTAnonymous.forBroker()

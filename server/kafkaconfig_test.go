@@ -15,6 +15,10 @@ func init() {
 		"kafka-anonymous": boolSamples, "kafka-certificate-login": boolSamples, "kafka-auto-create": boolSamples,
 		"kafka-permission-prefixes": boolSamples,
 		"kafka-super-stream-keys":   boolSamples,
+		"auth-fire-scram": {
+			good: []sample{{"ordinary", ""}, {"all", ""}},
+			bad:  []sample{{"true", "ordinary"}},
+		},
 		"kafka-partitions": {
 			good: []sample{{"3", ""}, {"1024", ""}},
 			bad:  []sample{{"0", "between 1 and 1024"}, {"1025", "between 1 and 1024"}},

@@ -113,7 +113,7 @@ func (s *Store) Authenticate(name, password string) (*User, error) {
 	case u.verify(password) && known && password != "":
 		return u, nil
 	case u.SCRAM != nil && u.SCRAM.Only:
-		return nil, refuse(name, "has only SCRAM credentials; log in with SCRAM, or set a password with firemq ctl change-password")
+		return nil, refuse(name, "has only SCRAM credentials; log in to Kafka with SCRAM, or set a password with firemq ctl change-password")
 	}
 	return nil, refuse(name, "invalid credentials")
 }

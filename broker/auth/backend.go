@@ -23,6 +23,8 @@ type Login struct {
 	Certified bool
 	// Conversation has a SCRAM proof in place of the password. Only stored users can be verified by it.
 	Conversation *Conversation
+	// AfterProof is optional. It can refuse the stored user that the Conversation has verified.
+	AfterProof func(*User) error
 	// Aliases are other spellings of a certified name. They apply only to stored users.
 	Aliases []string
 	// Authorizing means that another backend has authenticated the user.

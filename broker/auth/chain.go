@@ -147,6 +147,9 @@ func (c *Chain) ask(ctx context.Context, s Source, l Login) (u *User, _ Authoriz
 		u, err = c.find(l)
 	case l.Conversation != nil:
 		u, err = l.Conversation.verify(c.Store)
+		if err == nil && l.AfterProof != nil {
+			err = l.AfterProof(u)
+		}
 	default:
 		u, err = c.Store.Authenticate(l.User, l.Password)
 	}

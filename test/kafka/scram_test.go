@@ -126,6 +126,44 @@ func TestSCRAMFollowsEveryPasswordChange(t *testing.T) {
 	}
 }
 
+// subscribe reads one message over the FireMQ protocol, and returns the command's output.
+func (s *scene) subscribe(n *brokertest.Broker, login string) string {
+	url := "fire://" + login + "@" + n.Addr("fire") + "?auth=scram-sha-512"
+	result := brokertest.Run(s.T, "", []string{"FIREMQ_URL=" + url}, "sub", s.name, "--offset=first", "--count=1")
+	return result.Stdout + result.Stderr
+}
+
+func TestSCRAMOutsideKafka(t *testing.T) {
+	t.Parallel()
+	const noPlain = "--auth-mechanisms=ANONYMOUS,SCRAM-SHA-512"
+	for flags, fixes := range map[string]map[string]string{ // by refused user
+		"":                                      {"kafka": "all"},
+		"--auth-fire-scram=all":                 {},
+		noPlain:                                 {"kafka": "all", "app": "ordinary"},
+		noPlain + " --auth-fire-scram=ordinary": {"kafka": "all"},
+		noPlain + " --auth-fire-scram=all":      {},
+	} {
+		for _, user := range []string{"kafka", "app"} {
+			t.Run(user+" "+flags, func(t *testing.T) {
+				n := startFireMQ(t, strings.Fields(flags)...)
+				s := newScene(t, n.Addr("kafka"), "payroll")
+				addUser(t, n, user, allPermissions)
+				s.upsert("kafka", "secret")
+				s.create(1)
+				s.produce(0, "salary", scram512(user, "secret"))
+
+				output := s.subscribe(n, user+":secret")
+				fix, refused := fixes[user]
+				s.equal("a message in "+output, strings.Contains(output, "salary"), !refused)
+				if refused {
+					n.AwaitLog(t, "login refused.*valid only for Kafka.*--auth-fire-scram "+fix)
+					s.equal("output with a wrong password", s.subscribe(n, user+":wrong"), output)
+				}
+			})
+		}
+	}
+}
+
 func TestSCRAMSurvivesAFailover(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)

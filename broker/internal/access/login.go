@@ -72,6 +72,9 @@ type LoginOptions struct {
 	// SCRAMListener says that a listener offers SCRAM, so that even a large import derives
 	// credentials.
 	SCRAMListener bool
+	// SCRAMOnlyForKafka refuses all SCRAM logins of other protocols. Without it, those may use the
+	// credentials of ordinary passwords, and with ShareKafkaCredentials also those of Kafka's tools.
+	SCRAMOnlyForKafka, ShareKafkaCredentials bool
 	// SaltKey is the secret behind the SCRAM salts of unknown users. It should survive restarts,
 	// because the salts of real users do. The default is random.
 	SaltKey string
@@ -269,7 +272,25 @@ func (a *Authenticator) BeginSCRAM(m auth.Mechanism, message string) (*auth.Conv
 
 // LoginSCRAM is Login for a conversation that has read its proof.
 func (a *Authenticator) LoginSCRAM(c *auth.Conversation, info *base.ConnInfo) (*User, *base.Error) {
-	return a.login(auth.Login{User: c.User, Conversation: c}, info)
+	l := auth.Login{User: c.User, Conversation: c}
+	if info.Protocol != base.ProtocolKafka {
+		l.AfterProof = a.checkSCRAMOutsideKafka
+	}
+	return a.login(l, info)
+}
+
+// checkSCRAMOutsideKafka keeps Kafka's users from reaching a denied topic through its streams. A
+// refusal counts as a wrong password, because the throttle would otherwise reveal a correct guess.
+func (a *Authenticator) checkSCRAMOutsideKafka(u *auth.User) error {
+	switch {
+	case u.SCRAM.Only && !a.opt.ShareKafkaCredentials:
+		return auth.Refuse(u.Name, "has a password from Kafka's tools, which is valid only for Kafka; "+
+			"set one with firemq ctl change-password, or start the broker with --auth-fire-scram all")
+	case a.opt.SCRAMOnlyForKafka:
+		return auth.Refuse(u.Name, "passwords are valid only for Kafka, because auth.mechanisms lacks PLAIN; "+
+			"start the broker with --auth-fire-scram ordinary")
+	}
+	return nil
 }
 
 // SetLoginThrottle turns the throttling of password guesses on (the default) or off.
