@@ -1,7 +1,9 @@
 package broker
 
 import (
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -175,7 +177,7 @@ func TestJournalSpaceIsBounded(t *testing.T) {
 					c.ch.Get(n, false, func(d *Delivery, _ int) { bodies[d.Tag] = string(d.Msg.Body()) })
 				}
 			}
-			for tag := range bodies {
+			for _, tag := range slices.Sorted(maps.Keys(bodies)) {
 				if r.IntN(3) > 0 {
 					c.ok(c.ch.Ack(tag, false))
 					delete(bodies, tag)

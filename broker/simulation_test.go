@@ -442,8 +442,8 @@ func (s *simulation) step() {
 		s.ledger.removed[RemovedQueueDeleted] += uint64(n)
 		// Its messages are gone for good when the deletion is on disk, which the next declare waits for.
 		s.declare(name)
-		for _, m := range model {
-			if m.held != 0 {
+		for _, id := range slices.Sorted(maps.Keys(model)) {
+			if m := model[id]; m.held != 0 {
 				s.k.ok(s.k.ch.Ack(m.held, false))
 				s.ledger.removed[RemovedQueueDeleted]++
 			}

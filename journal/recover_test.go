@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
@@ -82,7 +83,8 @@ func TestAnyFlippedBit(t *testing.T) {
 	want := written(t, mem)
 	all := files(t, mem, "journal")
 	rng := rand.New(rand.NewPCG(1, 2))
-	for name, content := range all {
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		content := all[name]
 		for off := 0; off < len(content); off += 1 + rng.IntN(len(content)/150) {
 			b := slices.Clone(content)
 			b[off] ^= 1 << rng.IntN(8)

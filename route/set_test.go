@@ -42,8 +42,8 @@ func TestSet(t *testing.T) {
 				}
 			},
 			"remove all": func(t *rapid.T) {
-				for v, n := range counts {
-					for range n {
+				for _, v := range slices.Sorted(maps.Keys(counts)) {
+					for range counts[v] {
 						s.remove(v)
 					}
 				}

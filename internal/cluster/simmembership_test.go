@@ -128,11 +128,11 @@ func (s *simulation) checkUnclaimed(n *simNode, action string) {
 
 // join takes the step of Node.join.
 func (s *simulation) join(n *simNode) {
-	peers := maps.Clone(n.claims)
-	for name, r := range s.reports(n) {
+	peers, reports := maps.Clone(n.claims), s.reports(n)
+	for _, name := range slices.Sorted(maps.Keys(reports)) {
 		// An empty node connects only to the listed ones. A damaged one also learns of the other members.
 		if _, listed := n.listed.byName(name); listed || n.cluster != "" && len(peers) > 0 {
-			peers[name] = r
+			peers[name] = reports[name]
 		}
 	}
 	id := identity{Name: n.name, ID: n.id, Cluster: n.cluster}

@@ -3,6 +3,7 @@ package points
 import (
 	"fmt"
 	"log/slog"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"path/filepath"
@@ -60,7 +61,7 @@ func prepare[FS vfs.FS](t *testing.T, disk FS) FS {
 
 	s := openWithBucket(t, disk, new(buckettest.Memory))
 	defer s.close()
-	for name, arguments := range map[string]map[string]any{
+	queues := map[string]map[string]any{
 		"work":    {},
 		"backlog": {"x-queue-type": "quorum"},
 		"log": {
@@ -71,7 +72,10 @@ func prepare[FS vfs.FS](t *testing.T, disk FS) FS {
 			"x-queue-type": "stream", "x-stream-max-segment-size-bytes": 30_000,
 			"x-cleanup-policy": "compact", "x-min-cleanable-dirty-ratio": "0",
 		},
-	} {
+	}
+	// The order decides the queue IDs, and so the files and crash images of a seed.
+	for _, name := range slices.Sorted(maps.Keys(queues)) {
+		arguments := queues[name]
 		_, e := s.conn.DeclareQueue(&broker.QueueDeclare{Name: name, Durable: true, Args: must.Get(table.FromMap(arguments))(t)})
 		s.ok(e)
 		if name != "backlog" {

@@ -1,8 +1,10 @@
 package amqp
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -33,8 +35,8 @@ func scripts(t testing.TB) (all [][]byte) {
 				}
 			}
 		}
-		for _, b := range sent {
-			all = append(all, b)
+		for _, who := range slices.Sorted(maps.Keys(sent)) {
+			all = append(all, sent[who])
 		}
 	}
 	return all

@@ -200,8 +200,8 @@ func (c *rules) play() {
 	// All credit there can be, and an ack of all: what is left comes, and every publish has its fate.
 	for range 3 {
 		var in []byte
-		for id, credit := range c.subs {
-			*credit += 1000
+		for _, id := range slices.Sorted(maps.Keys(c.subs)) {
+			*c.subs[id] += 1000
 			in = append(in, parse(c.t, fmt.Sprintf(`credit {"sub":%d,"credit":1000}`, id))...)
 		}
 		if len(c.unacked) > 0 {

@@ -5,7 +5,9 @@ package cluster
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -65,11 +67,14 @@ func BenchmarkForwarding(b *testing.B) {
 		}
 		nodes, figures := c.start().healthy(), map[string]float64{}
 		figures["entry-KiB"], figures["leader-KiB"] = idleCost(b, nodes[1], nodes[0])
-		for name, args := range map[string][]string{
+		loads := map[string][]string{
 			"small": {"--count=300000", "--size=256"},
 			"large": {"--count=3000", "--size=65536"},
 			"many":  {"--count=150000", "--size=256", "--publishers=50", "--consumers=50"},
-		} {
+		}
+		// The loads share a cluster, so both binaries must run them in the same order.
+		for _, name := range slices.Sorted(maps.Keys(loads)) {
+			args := loads[name]
 			start, cpu := time.Now(), c.cpuSeconds()
 			if r := brokertest.Run(b, "", nil, append([]string{"bench", "--quiet", "--url", nodes[2].url()}, args...)...); r.Code != 0 {
 				b.Fatalf("firemq bench: %+v", r)

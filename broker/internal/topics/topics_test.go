@@ -2,6 +2,7 @@ package topics
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -115,7 +116,7 @@ func TestPartitionWithMessagesKeepsItsIndex(t *testing.T) {
 				}
 			}
 		}
-		for name := range v.ids {
+		for _, name := range slices.Sorted(maps.Keys(v.ids)) {
 			v.drop(name)
 		}
 		if len(v.Names()) > 0 || v.bytes.Load() != 0 {

@@ -253,10 +253,16 @@ func (l *ledger) clone() ledger {
 	return c
 }
 
+// crashImage is the disk after a crash, and what the clients knew at that time.
+type crashImage struct {
+	disk  *vfs.Mem
+	known ledger
+}
+
 var simulatedStreams = []string{"t", "u"}
 
 // simulate interleaves the transactions of three writers, and saves a crash image at every write.
-func (s *scene) simulate(rng *rand.Rand) map[*vfs.Mem]ledger {
+func (s *scene) simulate(rng *rand.Rand) []crashImage {
 	var mu sync.Mutex // guards known and images
 	known := ledger{first: map[string]uint64{}, trimmed: map[string]uint64{}, stable: map[string]uint64{}}
 	learn := func(change func()) {
@@ -267,8 +273,10 @@ func (s *scene) simulate(rng *rand.Rand) map[*vfs.Mem]ledger {
 	s.administer(func(c *broker.Conn) { c.CreateStream("u", map[string]string{"stream-max-segment-size-bytes": "200"}) })
 	writers, open := []*writer{s.writer("a"), s.writer("b"), s.writer("c")}, map[int]int{}
 	<-s.state.Settled()
-	images := map[*vfs.Mem]ledger{}
-	hook := func() { learn(func() { images[s.disk.Crash(uint64(len(images)))] = known.clone() }) }
+	var images []crashImage
+	hook := func() {
+		learn(func() { images = append(images, crashImage{s.disk.Crash(uint64(len(images))), known.clone()}) })
+	}
 	s.onWrite.Store(&hook)
 	defer s.onWrite.Store(nil)
 	for range 40 {
@@ -311,7 +319,7 @@ func (s *scene) simulate(rng *rand.Rand) map[*vfs.Mem]ledger {
 	}
 	mu.Lock()
 	defer mu.Unlock()
-	return maps.Clone(images) // a background write can still be in the hook
+	return slices.Clone(images) // a background write can still be in the hook
 }
 
 // verify compares a restarted broker with what its clients knew at the crash.
@@ -353,13 +361,16 @@ func (s *scene) decided(known ledger, n int) bool {
 func TestTransactionsSurviveACrashAtEveryWrite(t *testing.T) {
 	seeded.Each(t, 3, 20, func(t *testing.T, seed uint64) {
 		play(t, onDisk, func(s *scene) {
-			images := s.simulate(rand.New(rand.NewPCG(seed, 0)))
+			rng := rand.New(rand.NewPCG(seed, 0))
+			images := s.simulate(rng)
 			s.equal("there are crash images", len(images) > 0, true)
-			for image, known := range images {
+			// The images share a clock, so only the first restart precedes the transaction timeout.
+			rng.Shuffle(len(images), func(i, j int) { images[i], images[j] = images[j], images[i] })
+			for _, image := range images {
 				s.stop()
-				s.disk = image
+				s.disk = image.disk
 				s.start()
-				s.verify(known)
+				s.verify(image.known)
 			}
 		})
 	})
