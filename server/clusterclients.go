@@ -30,7 +30,7 @@ func (s *Server) handler(p *clientPort) loop.Handler {
 			origin.TLS = &state
 		}
 		if p.speaksKafka() {
-			return kafkarelay.New(c, s.member.Node, origin, func(r forwarded.Resumption) loop.Handler {
+			return kafkarelay.New(c, s.member.Node, origin, s.opt.Kafka.maxFormat(), func(r forwarded.Resumption) loop.Handler {
 				return s.localHandler(resuming(p.session, r))
 			})
 		}

@@ -24,6 +24,9 @@ func (s *Server) open(ctx context.Context) error {
 	if err := s.opt.checkCluster(); err != nil {
 		return err
 	}
+	if err := s.opt.Kafka.checkChoices(); err != nil {
+		return err
+	}
 	bucket, err := openContinuousBackup(s)
 	if err != nil {
 		return err

@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"net"
 	"strconv"
 	"time"
@@ -28,6 +29,8 @@ type Kafka struct {
 	PermissionPrefixes bool // see kafka.Options
 	SuperStreamKeys    bool // see broker.Options
 
+	MaxVersions string // "latest" (or empty), "0.3.0" or "0.2.0"
+
 	Limits         kafka.Limits
 	ProducerExpiry time.Duration // 0: one day
 }
@@ -41,11 +44,25 @@ func (k *Kafka) format() int {
 	return dataformat.Kafka44
 }
 
+// maxFormat returns the newest data format whose request versions may be advertised. The cap names
+// a release instead of single APIs, because clients expect versions and features to fit together.
+func (k *Kafka) maxFormat() int {
+	switch k.MaxVersions {
+	case "0.2.0":
+		return dataformat.Kafka4
+	case "0.3.0":
+		return dataformat.Kafka44
+	}
+	return dataformat.Newest
+}
+
 func (k *Kafka) enabled() bool {
 	_, plain := address(k.Plain.Address)
 	_, secure := address(k.TLS.Address)
 	return plain || secure
 }
+
+var parseMaxVersions = choiceOf("latest", "0.3.0", "0.2.0")
 
 var kafkaSettings = []Setting{
 	optionalListener("kafka", "Kafka protocol listener", func(c *Config) *string { return &c.Options.Kafka.Plain.Address }),
@@ -95,6 +112,11 @@ var kafkaSettings = []Setting{
 		Help:  "give Kafka consumers the routing key of a message that was published to a super stream as its key",
 		apply: field(func(c *Config) *bool { return &c.Options.Kafka.SuperStreamKeys }, parseBool),
 	},
+	{
+		Flag: "kafka-max-versions", Section: "kafka", Key: "max_versions", Default: "latest", Arg: "release", kind: text,
+		Help:  "advertise only the request versions of this FireMQ release: latest, 0.3.0 or 0.2.0",
+		apply: field(func(c *Config) *string { return &c.Options.Kafka.MaxVersions }, parseMaxVersions),
+	},
 	kafkaDuration("transaction_max_timeout", "15m", "highest transaction.timeout.ms that a producer may set",
 		func(k *Kafka) *time.Duration { return &k.Limits.MaxTransactionTimeout }),
 	kafkaDuration("transactional_id_expiry", "168h", "time after which an unused transactional ID is forgotten",
@@ -132,6 +154,14 @@ func (k *Kafka) check() error {
 	return nil
 }
 
+// checkChoices covers the options of an embedding program, which no setting has parsed.
+func (k *Kafka) checkChoices() error {
+	if _, err := parseMaxVersions(cmp.Or(k.MaxVersions, "latest")); err != nil {
+		return fmt.Errorf("invalid kafka.max_versions: %w", err)
+	}
+	return nil
+}
+
 // parseAdvertised reads a host with an optional port.
 func (l *StreamListener) parseAdvertised(text string) error {
 	host, port, err := net.SplitHostPort(text)
@@ -164,6 +194,7 @@ func (s *Server) kafkaOptions(o *Options) kafka.Options {
 	k := &s.opt.Kafka
 	return kafka.Options{
 		NoAutoCreate: k.NoAutoCreate, Partitions: k.Partitions, PermissionPrefixes: k.PermissionPrefixes,
+		MaxFormat: k.maxFormat(),
 		Options: session.Options{
 			MaxMessageSize: o.MaxMessageSize, HandshakeTimeout: o.HandshakeTimeout, VHost: cmp.Or(k.VHost, s.opt.DefaultVHost),
 			NoAnonymous: k.NoAnonymous, CertificateLogin: k.CertificateLogin, Pauses: &s.pauses, Log: s.part("kafka"),

@@ -37,6 +37,10 @@ type Options struct {
 	// PermissionPrefixes checks groups and transactional IDs with GroupPrefix and TransactionPrefix.
 	PermissionPrefixes bool
 
+	// MaxFormat limits the advertised versions to those of a data format, unless it is 0. Later
+	// versions still work, because a client can have learned them from another node.
+	MaxFormat int
+
 	// Members returns the nodes of the cluster, beginning with this one, and must not block. It is
 	// nil for a single broker. EntryNode names the member that the client is connected to.
 	Members   func() []Member

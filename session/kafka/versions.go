@@ -110,6 +110,9 @@ func (s *Session) apiVersions(r *kmsg.ApiVersionsRequest) {
 	}
 	format := s.format()
 	s.limitedVersions = format < dataformat.Kafka4
+	if s.opt.MaxFormat != 0 {
+		format = min(format, s.opt.MaxFormat)
+	}
 	s.respond(versions(format))
 }
 

@@ -27,8 +27,8 @@ type Session struct {
 }
 
 // New starts to relay c. local serves the client if this node becomes the leader.
-func New(c *loop.Conn, node *cluster.Node, origin forwarded.Origin, local func(forwarded.Resumption) loop.Handler) *Session {
-	s := &Session{conn: c, node: node, origin: origin, local: local}
+func New(c *loop.Conn, node *cluster.Node, origin forwarded.Origin, maxFormat int, local func(forwarded.Resumption) loop.Handler) *Session {
+	s := &Session{conn: c, node: node, origin: origin, local: local, transcript: transcript{maxFormat: maxFormat}}
 	s.connect(0)
 	return s
 }

@@ -67,6 +67,8 @@ func (r request) equals(other request) bool {
 // transcript follows a connection, to repeat its login and its open requests to another leader. It is
 // safe for concurrent use.
 type transcript struct {
+	maxFormat int // immutable; caps the advertised versions
+
 	mu    sync.Mutex
 	ended bool // the connection cannot move, and nothing is kept
 	record
@@ -187,7 +189,7 @@ func (t *transcript) answer(format int) (output []byte) {
 		var response []byte
 		switch r := t.open[0]; {
 		case kmsg.Key(r.Key) == kmsg.ApiVersions:
-			response = kafka.VersionsResponseFor(format, r.Version, r.CorrelationID)
+			response = kafka.VersionsResponseFor(min(format, t.maxFormat), r.Version, r.CorrelationID)
 		case r.equals(t.metadata):
 			response = t.metadataResponse
 			binary.BigEndian.PutUint32(response[sizeBytes:], uint32(r.CorrelationID))

@@ -72,7 +72,7 @@ func TestConnectionsThatCannotMove(t *testing.T) {
 }
 
 func TestAnswersWithoutALeader(t *testing.T) {
-	var s transcript
+	s := transcript{maxFormat: dataformat.Newest}
 	s.fromClient(metadata)
 	s.fromLeader(reply(4, []byte("brokers")))
 	other := encode(9, &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("other")}}})
@@ -80,6 +80,15 @@ func TestAnswersWithoutALeader(t *testing.T) {
 	want := slices.Concat(kafka.VersionsResponseFor(dataformat.Kafka44, 0, 1), reply(8, []byte("brokers")))
 	if got := s.answer(dataformat.Kafka44); !bytes.Equal(got, want) || s.resumption().Answered != 2 {
 		t.Errorf("got %x and %+v", got, s.resumption())
+	}
+}
+
+func TestAnswersWithCappedVersions(t *testing.T) {
+	s := transcript{maxFormat: dataformat.Kafka4}
+	s.fromClient(versions)
+	want := kafka.VersionsResponseFor(dataformat.Kafka4, 0, 1)
+	if got := s.answer(dataformat.Kafka44); !bytes.Equal(got, want) {
+		t.Errorf("got %x, want %x", got, want)
 	}
 }
 
