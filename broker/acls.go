@@ -3,6 +3,7 @@ package broker
 import (
 	"net"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 
@@ -79,13 +80,37 @@ func (a *ACLs) Guard(user string, remote net.Addr) *ACLGuard {
 // EnableACLs raises the data format, so that no release which would ignore a Deny can open the data.
 // It can wait for the disk. Error: PreconditionFailed.
 func (b *Broker) EnableACLs() *Error {
-	if b.opt.EnableACLs == nil {
-		return nil
+	if b.opt.EnableACLs != nil {
+		if err := b.opt.EnableACLs(); err != nil {
+			return refuse(PreconditionFailed, "cannot store Kafka ACLs: %v", err)
+		}
 	}
-	if err := b.opt.EnableACLs(); err != nil {
-		return refuse(PreconditionFailed, "cannot store Kafka ACLs: %v", err)
-	}
+	b.usedACLs.Store(true)
 	return nil
+}
+
+// Enabled reports whether Kafka clients may manage ACLs by default. Releases before 0.3.0 refused
+// them, so a MirrorMaker that ran then must not begin to copy Allows. It is internal to FireMQ.
+func (a *ACLs) Enabled() bool {
+	return a.Len() > 0 || a.b.usedACLs.Load() || a.b.aclDefault() == "true"
+}
+
+// StoreACLDefault records once whether the data is from before release 0.3.0. It must precede
+// StoreKafkaClusterID, and is internal to FireMQ.
+func (b *Broker) StoreACLDefault(fresh bool) {
+	if b.aclDefault() != "" {
+		return
+	}
+	// The only mark of 0.3.0 on its own directories is a random cluster ID. An ID from an earlier
+	// name looks the same, but then 0.3.0 has already offered ACLs to this directory's clients.
+	enabled := fresh || b.KafkaClusterID() != b.derivedClusterID()
+	b.SetGlobal(acl.DefaultParameter, strconv.AppendBool(nil, enabled))
+}
+
+func (b *Broker) aclDefault() string {
+	b.topo.RLock()
+	defer b.topo.RUnlock()
+	return string(b.topo.globals[acl.DefaultParameter])
 }
 
 // Create adds the ACLs that do not exist yet, and returns them. Errors: NotFound (the vhost), and

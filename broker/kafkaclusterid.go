@@ -19,6 +19,10 @@ func (b *Broker) KafkaClusterID() string {
 	if id := b.storedClusterID(); id != "" {
 		return id
 	}
+	return b.derivedClusterID()
+}
+
+func (b *Broker) derivedClusterID() string {
 	return formatClusterID(xxhash.Sum64String(b.ClusterName()))
 }
 

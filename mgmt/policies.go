@@ -7,6 +7,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/definitions"
+	"github.com/firemq/firemq/internal/acl"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
@@ -245,6 +246,9 @@ func getGlobal(r *request) error {
 }
 
 func putGlobal(r *request) error {
+	if r.vars["name"] == acl.DefaultParameter {
+		return badRequest("this global parameter is reserved; use the setting kafka.acl_requests")
+	}
 	b, err := r.body()
 	if err != nil {
 		return err
@@ -260,6 +264,9 @@ func putGlobal(r *request) error {
 }
 
 func deleteGlobal(r *request) error {
+	if r.vars["name"] == acl.DefaultParameter {
+		return missing
+	}
 	if !r.s.opt.Broker.DeleteGlobal(r.vars["name"]) {
 		return missing
 	}

@@ -102,6 +102,9 @@ func (s *Server) provision(in *instance, imports bool, failed <-chan struct{}) e
 			return err
 		}
 	}
+	if fresh || s.opt.Kafka.enabled() {
+		b.StoreACLDefault(fresh) // before the cluster's name can change
+	}
 	s.setClusterName(b)
 	if s.opt.EventExchange {
 		b.EnableEvents(cmp.Or(s.opt.DefaultVHost, "/"))

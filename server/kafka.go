@@ -29,6 +29,7 @@ type Kafka struct {
 	PermissionPrefixes bool // see kafka.Options
 	SuperStreamKeys    bool // see broker.Options
 
+	ACLRequests string // "auto" (or empty), "on" or "off"
 	MaxVersions string // "latest" (or empty), "0.3.0" or "0.2.0"
 
 	Limits         kafka.Limits
@@ -62,7 +63,14 @@ func (k *Kafka) enabled() bool {
 	return plain || secure
 }
 
-var parseMaxVersions = choiceOf("latest", "0.3.0", "0.2.0")
+func (k *Kafka) servesACLs(acls *broker.ACLs) bool {
+	return k.ACLRequests == "on" || k.ACLRequests != "off" && acls.Enabled()
+}
+
+var (
+	parseACLRequests = choiceOf("auto", "on", "off")
+	parseMaxVersions = choiceOf("latest", "0.3.0", "0.2.0")
+)
 
 var kafkaSettings = []Setting{
 	optionalListener("kafka", "Kafka protocol listener", func(c *Config) *string { return &c.Options.Kafka.Plain.Address }),
@@ -117,6 +125,11 @@ var kafkaSettings = []Setting{
 		Help:  "advertise only the request versions of this FireMQ release: latest, 0.3.0 or 0.2.0",
 		apply: field(func(c *Config) *string { return &c.Options.Kafka.MaxVersions }, parseMaxVersions),
 	},
+	{
+		Flag: "kafka-acl-requests", Section: "kafka", Key: "acl_requests", Default: "auto", Arg: "mode", kind: text,
+		Help:  "let Kafka clients list and change ACLs: on, off, or auto (off for data from before 0.3.0 until an operator adds an ACL); stored ACLs always apply",
+		apply: field(func(c *Config) *string { return &c.Options.Kafka.ACLRequests }, parseACLRequests),
+	},
 	kafkaDuration("transaction_max_timeout", "15m", "highest transaction.timeout.ms that a producer may set",
 		func(k *Kafka) *time.Duration { return &k.Limits.MaxTransactionTimeout }),
 	kafkaDuration("transactional_id_expiry", "168h", "time after which an unused transactional ID is forgotten",
@@ -156,6 +169,9 @@ func (k *Kafka) check() error {
 
 // checkChoices covers the options of an embedding program, which no setting has parsed.
 func (k *Kafka) checkChoices() error {
+	if _, err := parseACLRequests(cmp.Or(k.ACLRequests, "auto")); err != nil {
+		return fmt.Errorf("invalid kafka.acl_requests: %w", err)
+	}
 	if _, err := parseMaxVersions(cmp.Or(k.MaxVersions, "latest")); err != nil {
 		return fmt.Errorf("invalid kafka.max_versions: %w", err)
 	}
@@ -194,7 +210,7 @@ func (s *Server) kafkaOptions(o *Options) kafka.Options {
 	k := &s.opt.Kafka
 	return kafka.Options{
 		NoAutoCreate: k.NoAutoCreate, Partitions: k.Partitions, PermissionPrefixes: k.PermissionPrefixes,
-		MaxFormat: k.maxFormat(),
+		MaxFormat: k.maxFormat(), ServesACLs: k.servesACLs,
 		Options: session.Options{
 			MaxMessageSize: o.MaxMessageSize, HandshakeTimeout: o.HandshakeTimeout, VHost: cmp.Or(k.VHost, s.opt.DefaultVHost),
 			NoAnonymous: k.NoAnonymous, CertificateLogin: k.CertificateLogin, Pauses: &s.pauses, Log: s.part("kafka"),

@@ -23,6 +23,10 @@ func init() {
 			good: []sample{{"0.2.0", ""}, {"0.3.0", ""}},
 			bad:  []sample{{"4.1", "0.2.0"}},
 		},
+		"kafka-acl-requests": {
+			good: []sample{{"on", ""}, {"off", ""}},
+			bad:  []sample{{"maybe", "auto"}},
+		},
 		"kafka-partitions": {
 			good: []sample{{"3", ""}, {"1024", ""}},
 			bad:  []sample{{"0", "between 1 and 1024"}, {"1025", "between 1 and 1024"}},

@@ -155,7 +155,7 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 		return nil, rec, fmt.Errorf("recover %s: %w", d.Path, err)
 	}
 	d.recordLosses(rec.Damaged, identity, log)
-	if err := d.markRecoveredACLs(b); err != nil {
+	if err := markRecoveredACLs(b, marker.Format); err != nil {
 		log.Error("cannot raise the data format; an earlier release would ignore the Kafka ACLs", "error", err)
 	}
 	if marker.Format >= dataformat.Catalog && src.noCatalog && !src.absent {

@@ -62,11 +62,12 @@ func (d *Dir) enableACLs() error {
 	return d.raiseFormat(dataformat.ACLs)
 }
 
-// markRecoveredACLs covers the ACLs of an edited definitions.json, and a node.json that was lost.
-func (d *Dir) markRecoveredACLs(b *broker.Broker) error {
+// markRecoveredACLs tells the broker that the directory has had ACLs. It also raises the format for
+// those of an edited definitions.json, and after node.json was lost.
+func markRecoveredACLs(b *broker.Broker, format int) *broker.Error {
 	hasACLs := func(vhost string) bool { return b.ACLs(vhost).Len() > 0 }
-	if !slices.ContainsFunc(b.VHosts(), hasACLs) {
+	if format < dataformat.ACLs && !slices.ContainsFunc(b.VHosts(), hasACLs) {
 		return nil
 	}
-	return d.enableACLs()
+	return b.EnableACLs()
 }

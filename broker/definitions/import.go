@@ -206,7 +206,7 @@ func (m *importer) read(doc jsonobject.Object) {
 		m.section(doc, "vhosts", m.readVHost)
 		m.readPermissions(doc)
 		m.section(doc, "global_parameters", func(b jsonobject.Object) {
-			if name, ok := m.name(b, "global_parameters", "name"); ok {
+			if name, ok := m.name(b, "global_parameters", "name"); ok && name != acl.DefaultParameter {
 				value := jsonobject.Encode(b["value"])
 				if err := CheckSize("global parameter '"+name+"'", len(value)); err != nil {
 					m.fault("%s", err)

@@ -142,3 +142,8 @@ func (f *Filter) Matches(a *ACL) bool {
 	}
 	return equal(f.Name, a.Name) && (f.Pattern == Any || f.Pattern == a.Pattern)
 }
+
+// DefaultParameter names the global parameter that says whether Kafka clients may create the first
+// ACL. It is a parameter because all releases keep, replicate and back up those. It describes one
+// data directory, so it cannot be listed, changed or imported.
+const DefaultParameter = "internal_kafka_acls"

@@ -20,6 +20,8 @@ var (
 	// MirrorMaker and UIs take this code to mean that there are no ACLs to copy or show.
 	errNoACLs = wire.Errorf(wire.SecurityDisabled,
 		"there are no ACLs, and the user needs the tag monitoring to list them")
+	errACLsDisabled = wire.Errorf(wire.SecurityDisabled,
+		"ACL requests are disabled; start the broker with --kafka-acl-requests on, or use firemq ctl")
 	errFilterWork = wire.Errorf(wire.InvalidRequest, "the filters search or match too many ACLs; send them in several requests")
 )
 
@@ -39,15 +41,29 @@ func aclFilter(f *kmsg.DeleteACLsRequestFilter) (acl.Filter, *wire.Error) {
 	return filter, nil
 }
 
+func (s *Session) servesACLs() bool {
+	return s.opt.ServesACLs == nil || s.opt.ServesACLs(s.conn.State().ACLs())
+}
+
+func (s *Session) checkACLChange(action string) *wire.Error {
+	if !s.servesACLs() {
+		return s.refused(errACLsDisabled)
+	}
+	return s.checkCluster(acl.Alter, administratorTag, action)
+}
+
 func (s *Session) describeACLs(r *kmsg.DescribeACLsRequest) {
 	acls, result := s.conn.State().ACLs(), new(kmsg.DescribeACLsResponse)
 	filter, e := aclFilter(&kmsg.DeleteACLsRequestFilter{
 		ResourceType: r.ResourceType, ResourceName: r.ResourceName, ResourcePatternType: r.ResourcePatternType,
 		Principal: r.Principal, Host: r.Host, Operation: r.Operation, PermissionType: r.PermissionType,
 	})
-	if acls.Len() == 0 && !s.mayOnCluster(acl.Describe, monitoringTag) {
-		e = errNoACLs // not logged, because those programs ask periodically
-	} else {
+	switch { // the first two are not logged, because MirrorMaker and UIs ask periodically
+	case !s.servesACLs():
+		e = errACLsDisabled
+	case acls.Len() == 0 && !s.mayOnCluster(acl.Describe, monitoringTag):
+		e = errNoACLs
+	default:
 		e = cmp.Or(s.checkCluster(acl.Describe, monitoringTag, "list ACLs"), e)
 	}
 	if e != nil {
@@ -87,7 +103,7 @@ func groupByResource(sorted []*acl.ACL) (resources []kmsg.DescribeACLsResponseRe
 
 // createACLs creates the valid ACLs even if others are invalid, as Kafka does.
 func (s *Session) createACLs(r *kmsg.CreateACLsRequest) {
-	denied := s.checkCluster(acl.Alter, administratorTag, "create ACLs")
+	denied := s.checkACLChange("create ACLs")
 	result := new(kmsg.CreateACLsResponse)
 	s.offload(func() {
 		var valid []*acl.ACL
@@ -114,7 +130,7 @@ func (s *Session) createACLs(r *kmsg.CreateACLsRequest) {
 
 // deleteACLs applies each filter to the ACLs from before the request, as Kafka does.
 func (s *Session) deleteACLs(r *kmsg.DeleteACLsRequest) {
-	denied := s.checkCluster(acl.Alter, administratorTag, "delete ACLs")
+	denied := s.checkACLChange("delete ACLs")
 	acls, result := s.conn.State().ACLs(), new(kmsg.DeleteACLsResponse)
 	var all []*acl.ACL
 	s.offload(func() {

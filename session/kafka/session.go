@@ -36,6 +36,8 @@ type Options struct {
 
 	// PermissionPrefixes checks groups and transactional IDs with GroupPrefix and TransactionPrefix.
 	PermissionPrefixes bool
+	// ServesACLs reports whether clients may list and change the ACLs; nil: always.
+	ServesACLs func(*broker.ACLs) bool
 
 	// MaxFormat limits the advertised versions to those of a data format, unless it is 0. Later
 	// versions still work, because a client can have learned them from another node.

@@ -165,15 +165,16 @@ func TestACLsSurviveAFailover(t *testing.T) {
 	s.wantAccess("app", 1, nil)
 }
 
-// checkACLsNeedAllNodes is a step of a rolling upgrade. n is a leader of this release.
+// checkACLsNeedAllNodes is a step of a rolling upgrade from 0.2.0. n is a leader of this release.
 func (s *scene) checkACLsNeedAllNodes(n *brokertest.Broker, upgraded bool) {
-	request := &kmsg.CreateACLsRequest{Creations: []aclEntry{topicACL("app", deny, kmsg.ACLOperationRead, "payroll")}}
-	s.equal("ACL accepted", call[*kmsg.CreateACLsResponse](s.dial(), request).Results[0].ErrorCode == 0, upgraded)
+	wantACLRequests(s.T, n, "before the operator's ACL", kerr.SecurityDisabled)
 	_, err := n.API.Try("POST", "/api/definitions", `{"users": [{"name": "app", "password": "secret", "tags": ""}], "kafka_acls": [
 		{"vhost": "/", "principal": "User:app", "permission": "deny", "operation": "all", "resource_type": "topic", "resource_name": "*"}]}`)
 	s.equal("import refused", strings.Contains(fmt.Sprint(err), "upgrade all nodes"), !upgraded)
 	_, err = n.API.Try("GET", "/api/users/app", nil)
 	s.equal("user imported", err == nil, upgraded)
+	request := &kmsg.CreateACLsRequest{Creations: []aclEntry{topicACL("app", deny, kmsg.ACLOperationRead, "payroll")}}
+	s.equal("ACL accepted", call[*kmsg.CreateACLsResponse](s.dial(), request).Results[0].ErrorCode == 0, upgraded)
 }
 
 func TestInteropACLTool(t *testing.T) {
