@@ -44,6 +44,8 @@ var samples = map[string]struct {
 	"data":                   {good: []sample{{"/var/lib/firemq", ""}, {`a "b" \c`, ""}}, bad: []sample{{"", "empty"}}},
 	"fsync":                  boolSamples,
 	"extensions":             boolSamples,
+	"oversized-messages":     {good: []sample{{"keep", ""}, {"drop", ""}}, bad: []sample{{"true", "bounded, drop, keep"}}},
+	"transfer-guard":         {good: []sample{{"limits", ""}, {"off", ""}}, bad: []sample{{"on", "limits, losses, off"}}},
 	"rabbitmq-compatibility": {good: []sample{{"4.3", ""}, {"4.2", ""}}, bad: []sample{{"4.4", "4.2 or 4.3"}}},
 	"product":                {good: []sample{{"RabbitMQ", ""}, {"b", ""}}, bad: []sample{{"", "empty"}}},
 	"allow-compression":      boolSamples,

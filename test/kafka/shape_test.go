@@ -230,6 +230,8 @@ func TestRollingUpgrade(t *testing.T) {
 	o.Binary = previous
 	c := brokertest.StartCluster(t, o)
 	clusterID := newScene(t, c.Leader(t).Addr("kafka"), "none").clusterID()
+	_, err := c.Leader(t).API.Try("GET", "/api/kafka/acls", nil)
+	hadACLs := err == nil // since release 0.3.0
 	var topics []string
 	// round verifies the topics of earlier leaders, and lets the current one create, grow and delete some.
 	round := func() {
@@ -257,7 +259,7 @@ func TestRollingUpgrade(t *testing.T) {
 		for _, name := range []string{"a", "c"} { // until the end, the first is new and the second is old
 			c.Leader(t).API.Call(t, "POST", "/api/cluster/transfer", `{"node": "`+name+`"}`)
 			round()
-			if name == "a" && n != c[2] {
+			if name == "a" && n != c[2] && !hadACLs {
 				newScene(t, c[0].Addr("kafka"), "none").checkACLsNeedAllNodes(c[0], false)
 			}
 		}
@@ -266,7 +268,11 @@ func TestRollingUpgrade(t *testing.T) {
 	s.await("cluster version 9", true, func() any {
 		return strings.Contains(c[0].API.Call(t, "GET", "/api/cluster", ""), `"cluster_version":9`)
 	})
-	s.checkACLsNeedAllNodes(c.Leader(t), true)
+	if hadACLs {
+		wantACLRequests(t, c.Leader(t), "on data of a release with ACLs", nil)
+	} else {
+		s.checkACLsNeedAllNodes(c.Leader(t), true)
+	}
 	s.reshape(c[0])
 	leader := c.Leader(t)
 	leader.Kill()
