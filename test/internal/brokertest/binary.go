@@ -150,7 +150,12 @@ type Result struct {
 // environment and stdin as its input.
 func Run(t testing.TB, stdin string, env []string, args ...string) Result {
 	t.Helper()
-	binary := Binary(t) // the first call builds it, which must not count against the timeout
+	return RunBinary(t, Binary(t), stdin, env, args...)
+}
+
+// RunBinary is Run for another binary, such as that of an earlier release.
+func RunBinary(t testing.TB, binary, stdin string, env []string, args ...string) Result {
+	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, binary, args...)
