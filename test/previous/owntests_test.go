@@ -1,0 +1,178 @@
+package previous
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"iter"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/test/internal/brokertest"
+)
+
+// TestPreviousOwnTests has a subtest for each package, such as crash or compat-go.
+func TestPreviousOwnTests(t *testing.T) {
+	commit, entries := release(t)
+	source := filepath.Join(brokertest.Root(), ".cache", "previous", commit)
+	packages := processTests(t, source)
+	for _, e := range entries {
+		for _, place := range e.In {
+			dir, name, isTest := strings.Cut(place, ".")
+			if isTest && !slices.Contains(packages[dir], name) {
+				reportStale(t, place, list{e})
+			}
+		}
+	}
+	var passed atomic.Int64
+	t.Cleanup(func() {
+		if passed.Load() == 0 {
+			t.Error("no test passed with the new binary")
+		}
+	})
+	for _, dir := range slices.Sorted(maps.Keys(packages)) {
+		t.Run(strings.ReplaceAll(dir, "/", "-"), func(t *testing.T) {
+			p := &oldPackage{t: t, source: source, dir: dir}
+			// Compiling first keeps the compiler from slowing down the tests of other packages.
+			p.goCommand("list", "-export", "-test").Run() // go test reports any error
+			t.Parallel()
+			passed.Add(p.check(packages[dir], entries))
+		})
+	}
+}
+
+// processTests returns the tests in module test that need only Go, by directory in that module.
+func processTests(t *testing.T, source string) map[string][]string {
+	packages := map[string][]string{}
+	for line := range strings.Lines(string(must.Get(os.ReadFile(filepath.Join(source, "tests.txt")))(t))) {
+		job, rest, _ := strings.Cut(strings.TrimSpace(line), "\ttest/")
+		dir, name, _ := strings.Cut(rest, "\t")
+		isTool := strings.HasPrefix(dir, "internal/") || dir == "previous"
+		if (job == "test" || job == "system") && !isTool {
+			packages[dir] = append(packages[dir], name)
+		}
+	}
+	return packages
+}
+
+// oldPackage is a test package of the previous release.
+type oldPackage struct {
+	t           *testing.T
+	source, dir string
+
+	starts int // of the new binary
+	passed int64
+}
+
+// check returns the number of tests that passed with the new binary. Each listed test runs alone,
+// so that all others get the default settings.
+func (p *oldPackage) check(names []string, entries list) int64 {
+	t := p.t
+	report := func(d *Difference) { t.Errorf("%s.%s fails with the new binary:\n%s", p.dir, d.Kind, d.Text) }
+	var unlisted []string
+	for _, name := range names {
+		place := p.dir + "." + name
+		if listed := entries.in(place); len(listed) > 0 {
+			reportStale(t, place, listed.check(p.trial(name), true, report))
+		} else {
+			unlisted = append(unlisted, name)
+		}
+	}
+	list{}.check(p.trial(unlisted...), false, report)
+	if p.starts == 0 {
+		t.Skip("not counted: these tests never start the binary")
+	}
+	t.Logf("%d of %d tests passed, with %d starts of the new binary", p.passed, len(names), p.starts)
+	return p.passed
+}
+
+// trial yields a difference for each failed test.
+func (p *oldPackage) trial(names ...string) trial {
+	return func(env []string) iter.Seq2[uint64, *Difference] {
+		return func(yield func(uint64, *Difference) bool) {
+			for i, d := range p.run(names, env) {
+				if !yield(uint64(i), d) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func (p *oldPackage) run(names, env []string) (failures []*Difference) {
+	t := p.t
+	binary, starts := wrapBinary(t, env)
+	cmd := p.goCommand("test", "-json", "-count=1", "-vet=off", "-timeout=30m", "-parallel=6", "-run=^("+strings.Join(names, "|")+")$")
+	cmd.Env = append(cmd.Env, "FIREMQ_BIN="+binary)
+	events, err := cmd.CombinedOutput()
+	p.starts += len(must.Get(os.ReadFile(starts))(t))
+	results, output := readEvents(events)
+	for _, name := range names {
+		switch results[name] {
+		case "pass":
+			p.passed++
+		case "skip":
+			t.Logf("skipped:\n%s", output[name])
+		case "fail":
+			failures = append(failures, &Difference{Kind: name, Text: output[name]})
+		default:
+			t.Errorf("%s reported no result\n%s", name, output[name])
+		}
+	}
+	if err != nil && failures == nil {
+		t.Errorf("go test: %v\n%s", err, output[""])
+	}
+	return failures
+}
+
+// goCommand omits this job's variables, because the old tests read some of them too.
+func (p *oldPackage) goCommand(args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(p.t.Context(), "go", append(args, "./test/"+p.dir)...)
+	cmd.Dir = p.source
+	cmd.Env = slices.DeleteFunc(cmd.Environ(), func(v string) bool {
+		return strings.HasPrefix(v, "FIREMQ_") || strings.HasPrefix(v, "AMQP_")
+	})
+	cmd.Env = append(cmd.Env, "GOWORK="+filepath.Join(p.source, "go.work"))
+	return cmd
+}
+
+// wrapBinary returns a script that runs the new binary, and a file that grows by one byte at each
+// start. The script sets the variables, because the tests remove them from a broker's environment.
+func wrapBinary(t *testing.T, env []string) (script, starts string) {
+	script = filepath.Join(t.TempDir(), "firemq")
+	starts = script + ".starts"
+	text := "#!/bin/sh\n"
+	for _, v := range env {
+		text += fmt.Sprintf("export '%s'\n", v)
+	}
+	text += fmt.Sprintf("echo >> '%s'\nexec '%s' \"$@\"\n", starts, brokertest.Binary(t))
+	must.Succeed(t, os.WriteFile(starts, nil, 0o600))
+	must.Succeed(t, os.WriteFile(script, []byte(text), 0o700))
+	return script, starts
+}
+
+// readEvents returns the last action and the output of each top-level test. The key "" has the rest.
+func readEvents(events []byte) (results, output map[string]string) {
+	results = map[string]string{}
+	output = map[string]string{}
+	for line := range bytes.Lines(events) {
+		var e struct{ Action, Test, Output string }
+		err := json.Unmarshal(line, &e)
+		if err != nil {
+			e.Output = string(line)
+		}
+		name, _, isSubtest := strings.Cut(e.Test, "/")
+		output[name] += e.Output
+		if !isSubtest && e.Output == "" {
+			results[name] = e.Action
+		}
+	}
+	return results, output
+}
