@@ -57,7 +57,7 @@ func playRandom(t *testing.T, generate func(seed uint64) *script, count uint64) 
 					continue
 				}
 				if again, err := run(sc, b.rabbit, b.fire, vhost(w), vhost(w), grace); err == nil && !again.same() {
-					sc, r = shrink(b, sc, r, w)
+					sc, r = shrink(b.rabbit, b.fire, sc, r, w)
 				}
 				t.Errorf("the brokers differ; replay with FIREMQ_SEED=%d FIREMQ_SEEDS=1\n%s\n(-RabbitMQ +FireMQ)\n%s",
 					seed, sc, strings.Join(r.diff(), "\n"))
@@ -128,7 +128,7 @@ func races(b *brokers, sc *script, w int) bool {
 const shrinkLimit = time.Minute
 
 // shrink deletes steps as long as the brokers still differ.
-func shrink(b *brokers, sc *script, r *result, w int) (*script, *result) {
+func shrink(rabbit, fire side, sc *script, r *result, w int) (*script, *result) {
 	if strings.Contains(sc.String(), "delayed-retry") {
 		return sc, r // without its prefetch or a wait, the script could hang RabbitMQ's queue
 	}
@@ -140,7 +140,7 @@ func shrink(b *brokers, sc *script, r *result, w int) (*script, *result) {
 			}
 			less := &script{name: sc.name, random: true, steps: slices.Delete(slices.Clone(sc.steps), at, at+size)}
 			less.fenceBursts()
-			got, err := run(less, b.rabbit, b.fire, vhost(w), vhost(w), shortGrace)
+			got, err := run(less, rabbit, fire, vhost(w), vhost(w), shortGrace)
 			if err == nil && !got.same() {
 				sc, r = less, got
 			}
