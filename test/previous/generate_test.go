@@ -19,6 +19,23 @@ type object = map[string]any
 // The last queue has no limits, and is the usual dead-letter target.
 var queues = []string{"a", "b", "c", "dead"}
 
+// profile biases a program. With one distribution for all, few messages would reach a delivery
+// limit before an operator or another limit removes them.
+type profile struct {
+	sizes      []int  // of bodies
+	actions    string // repeated by their weight
+	types      string // likewise
+	targetOdds int    // one in so many queues has a dead-letter target
+}
+
+const allActions = "publish publish crash crash crash get get move move copy copy delete replay replay policy policy restart purge recreate"
+
+var profiles = []profile{
+	{[]int{10, 1000, 60_000}, allActions, "classic quorum", 2},
+	{[]int{10, 1 << 20, 1 << 20}, "publish publish publish crash crash crash crash policy restart", "quorum", 5},
+	{[]int{10, 60_000, 1<<20 - 1, 1 << 20, 2 << 20}, allActions, "classic quorum", 2},
+}
+
 // generator avoids results that depend on a timer or on the order of goroutines:
 //   - The only TTL is 0, and streams stay within one segment, which retention never removes.
 //   - Dead letters go only to later queues, at most once, and policies do not change their target.
@@ -26,26 +43,23 @@ var queues = []string{"a", "b", "c", "dead"}
 //   - Restarts are clean, because a kill can lose acknowledgements.
 type generator struct {
 	*rand.Rand
+	profile
 	steps    []step
 	stream   string          // the queue that is a stream, or ""
 	isTarget map[string]bool // of dead letters
-	sizes    []int           // of bodies
 	messages int
-	actions  int // the range of act's choice
 }
 
 func generate(seed uint64) []step {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), isTarget: map[string]bool{}}
-	// Some programs have no operator, so that more messages reach their delivery limit.
-	g.actions = pick(g, clientActions, allActions, allActions)
+	g.profile = profiles[seed%uint64(len(profiles))]
 	g.stream = pick(g, "", "a")
-	g.sizes = pick(g, []int{10, 1000, 60_000}, []int{10, 60_000, 1<<20 - 1, 1 << 20}, []int{10, 1 << 20, 2 << 20})
 	for i := range queues {
 		g.declare(i)
 	}
 	// Several steps in a row use one queue, so that it reaches its limits.
 	for range 5 {
-		i := g.IntN(len(queues))
+		i := pick(g, 0, 1, 1, 2, 2, 3)
 		g.publish(queues[i])
 		for range 1 + g.IntN(4) {
 			g.act(i)
@@ -65,33 +79,29 @@ func (g *generator) add(kind, text string, run func(*player)) {
 	g.steps = append(g.steps, step{kind, strings.TrimSpace(text), run})
 }
 
-const (
-	clientActions = 10
-	allActions    = 20
-)
-
 func (g *generator) act(i int) {
 	q := queues[i]
-	switch n := g.IntN(g.actions); {
-	case n < 3:
+	action := pick(g, strings.Fields(g.actions)...)
+	switch action {
+	case "publish":
 		g.publish(q)
-	case n < 8:
+	case "crash":
 		g.crash(q, pick(g, 1, 2, 10), 1+g.IntN(4))
-	case n < clientActions:
+	case "get":
 		outcome := pick(g, "ack", "reject", "reject", "requeue")
 		count := 1 + g.IntN(3)
 		g.add("get", fmt.Sprintf("get %s count=%d %s", q, count, outcome), func(p *player) { p.get(q, count, outcome) })
-	case n < 14:
-		g.transfer(pick(g, "move", "move", "copy", "copy", "delete"), q, queues[(i+1+g.IntN(3))%len(queues)])
-	case n < 16:
+	case "move", "copy", "delete":
+		g.transfer(action, q, queues[(i+1+g.IntN(3))%len(queues)])
+	case "replay":
 		g.transfer("replay", "dead", q)
-	case n < 18:
+	case "policy":
 		g.policy(queues[i%3])
-	case n < 19:
+	case "restart":
 		g.add("restart", "restart", (*player).restart)
-	case g.oneIn(2):
+	case "purge":
 		g.operate("DELETE", "/queues/%2F/"+q+"/contents", nil, "purge", q)
-	default:
+	case "recreate":
 		g.operate("DELETE", "/queues/%2F/"+q, nil, "delete-queue", q)
 		g.declare(i)
 	}
@@ -100,7 +110,7 @@ func (g *generator) act(i int) {
 func (g *generator) declare(i int) {
 	q := queues[i]
 	args := object{}
-	kind := pick(g, "classic", "classic", "quorum", "quorum", "quorum")
+	kind := pick(g, strings.Fields(g.types)...)
 	switch q {
 	case "dead":
 	case g.stream:
@@ -111,7 +121,7 @@ func (g *generator) declare(i int) {
 		if g.oneIn(6) {
 			args["x-message-ttl"] = 0
 		}
-		if g.oneIn(2) {
+		if g.oneIn(g.targetOdds) {
 			target := pick(g, "dead", "dead", "dead", queues[i+1], "missing")
 			g.isTarget[target] = true
 			args["x-dead-letter-exchange"] = ""

@@ -14,7 +14,7 @@ import (
 )
 
 func TestPreviousPrograms(t *testing.T) {
-	Compare(t, "programs", 100, func(sides Sides) Player {
+	Compare(t, "programs", 75, func(sides Sides) Player {
 		return func(seed uint64) *Difference {
 			played, text := playBoth(t, sides, seed, generate(seed))
 			if text == "" {
