@@ -2,13 +2,14 @@
 
 # A commit to test instead of the working tree.
 CANDIDATE =
-# Selects tests as "go test -run" does, such as Programs or OwnTests/crash.
+# Selects a part: Programs, Scripts, OwnTests, or some packages as in OwnTests/(crash|compat-go).
 COMPARE =
 
 .PHONY: test-previous previous-deps
 
 ## Check: The tests of release PREVIOUS on the new binary, and random programs on both binaries
 test-previous: previous-deps $(GO_WORK) $(if $(CANDIDATE),.cache/bin/firemq-$(CANDIDATE),test-binary)
+	$(if $(filter-out Programs Scripts OwnTests OwnTests/%,$(COMPARE)),$(error COMPARE must be Programs or Scripts or OwnTests[/PACKAGES]))
 	$(WORKSPACE) FIREMQ_BIN=$(TEST_BIN)$(CANDIDATE:%=-%) \
 		FIREMQ_PREVIOUS=$(PREVIOUS) FIREMQ_PREVIOUS_BIN=$(TEST_BIN)-$(PREVIOUS) \
 		go test -C test -v -count=1 -vet=off -p=1 -parallel=3 -timeout=90m -run='^TestPrevious$(COMPARE)' ./previous ./oracle
