@@ -39,7 +39,7 @@ func TestPreviousOwnTests(t *testing.T) {
 	})
 	for _, dir := range slices.Sorted(maps.Keys(packages)) {
 		t.Run(strings.ReplaceAll(dir, "/", "-"), func(t *testing.T) {
-			p := &oldPackage{t: t, source: source, dir: dir}
+			p := &oldPackage{t: t, source: source, dir: dir, passed: map[string]bool{}}
 			// Compiling first keeps the compiler from slowing down the tests of other packages.
 			p.goCommand("list", "-export", "-test").Run() // go test reports any error
 			t.Parallel()
@@ -68,7 +68,7 @@ type oldPackage struct {
 	source, dir string
 
 	starts int // of the new binary
-	passed int64
+	passed map[string]bool
 }
 
 // check returns the number of tests that passed with the new binary. Each listed test runs alone,
@@ -89,8 +89,8 @@ func (p *oldPackage) check(names []string, entries list) int64 {
 	if p.starts == 0 {
 		t.Skip("not counted: these tests never start the binary")
 	}
-	t.Logf("%d of %d tests passed, with %d starts of the new binary", p.passed, len(names), p.starts)
-	return p.passed
+	t.Logf("%d of %d tests passed, with %d starts of the new binary", len(p.passed), len(names), p.starts)
+	return int64(len(p.passed))
 }
 
 // trial yields a difference for each failed test.
@@ -117,7 +117,7 @@ func (p *oldPackage) run(names, env []string) (failures []*Difference) {
 	for _, name := range names {
 		switch results[name] {
 		case "pass":
-			p.passed++
+			p.passed[name] = true
 		case "skip":
 			t.Logf("skipped:\n%s", output[name])
 		case "fail":
@@ -158,7 +158,7 @@ func wrapBinary(t *testing.T, env []string) (script, starts string) {
 	return script, starts
 }
 
-// readEvents returns the last action and the output of each top-level test. The key "" has the rest.
+// readEvents returns the last action and output of each top-level test. The key "" has the rest.
 func readEvents(events []byte) (results, output map[string]string) {
 	results = map[string]string{}
 	output = map[string]string{}
