@@ -80,6 +80,10 @@ var rules = []rule{
 	{"make qualify-mutations", "test/qualify", "CampaignDetectsMutations"},
 	{"make test-swift", "test/conformance", "InteropSwift*"},
 
+	// The job "previous" runs these with two binaries.
+	{"make test-previous", "test/previous", "Previous*"},
+	{"make test-previous", "test/oracle", "Previous*"},
+
 	{"peers", "test/oracle", "RandomCombinations"},
 	{"oracle", "test/oracle", "*"},
 	{"oracle", "server/internal/rabbitconf", "Interop*"},
