@@ -1,6 +1,7 @@
 package pool
 
 import (
+	"runtime"
 	"sync"
 	"testing"
 )
@@ -139,6 +140,9 @@ func TestMissesAreCounted(t *testing.T) {
 	if _, large := Misses(); large != before+1 {
 		t.Errorf("%d large buffers, want 1", large-before)
 	}
+	// Two collections empty a sync.Pool, which earlier tests may have filled.
+	runtime.GC()
+	runtime.GC()
 	empty, _ := Misses()
 	var held []*Buf
 	for range 10_000 { // more than the pool has
