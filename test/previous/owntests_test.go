@@ -148,11 +148,12 @@ func (p *oldPackage) goCommand(args ...string) *exec.Cmd {
 func wrapBinary(t *testing.T, env []string) (script, starts string) {
 	script = filepath.Join(t.TempDir(), "firemq")
 	starts = script + ".starts"
-	text := "#!/bin/sh\n"
+	text := "#!/bin/bash\n"
 	for _, v := range env {
 		text += fmt.Sprintf("export '%s'\n", v)
 	}
-	text += fmt.Sprintf("echo >> '%s'\nexec '%s' \"$@\"\n", starts, brokertest.Binary(t))
+	// The name of a link to the binary, such as rabbitmq-server, selects its command.
+	text += fmt.Sprintf("echo >> '%s'\nexec -a \"$0\" '%s' \"$@\"\n", starts, brokertest.Binary(t))
 	must.Succeed(t, os.WriteFile(starts, nil, 0o600))
 	must.Succeed(t, os.WriteFile(script, []byte(text), 0o700))
 	return script, starts
