@@ -114,7 +114,7 @@ func (p *queueForecast) noteLifetime() {
 	if ttl := p.settings.Config.MessageTTL; ttl > 0 {
 		p.Note("Its messages expire after %d ms.", ttl)
 	}
-	if p.f.guarded != nil && p.q.IsStream() && p.q.stream.Settings().SizeLimit() >= 0 {
+	if p.f.guarded != nil && p.q.isLimitedStream() {
 		p.Note("Its size limit can then remove older messages, as after any publish.")
 	}
 	if !p.q.durable {
@@ -195,6 +195,17 @@ func (p *queueForecast) force(m *message.Message, from queue.Source) {
 	if !fits {
 		p.Lost[inventory.Stored]++
 	}
+}
+
+// storeDeadLetter is force for a stream, whose limit also counts the x-death headers. Dead letters
+// arrive singly, so a guarded transfer must allow for a chunk for each.
+func (p *queueForecast) storeDeadLetter(route *deadRoute, m *message.Message) {
+	letter := route.deadLetterOf(p.f.b, m)
+	defer letter.Release()
+	if p.f.guarded != nil {
+		p.streamRoom().bytes -= chunkOverhead
+	}
+	p.force(letter, queue.Source{})
 }
 
 func (p *queueForecast) streamRoom() *streamRoom {
@@ -283,11 +294,14 @@ func (p *queueForecast) deadLetter(d *queue.Dead) (forwarded, certain bool) {
 	certain = true
 	for _, q := range route.queues {
 		target := f.of(q)
-		p.feedsBounded = p.feedsBounded || q.isBounded(target.settings)
+		p.feedsBounded = p.feedsBounded || q.isBounded(target.settings) || q.isLimitedStream()
 		overflow := target.settings.Config.Overflow
 		switch {
 		case target.busy:
 			certain = false
+		case q.IsStream():
+			target.storeDeadLetter(&route, m)
+			forwarded = true
 		case overflow == queue.DropHead || target.hasRoom(len(m.Body())):
 			target.force(m, source)
 			forwarded = true

@@ -143,7 +143,7 @@ func (f *forecast) awaitDeadLetters() *Error {
 	for _, p := range f.order {
 		for p.feedsBounded && p.q.isForwarding() {
 			if time.Now().After(f.deadline) {
-				return refuse(ResourceError, "%s has not forwarded its dead letters within %v; repeat the action for the remaining messages",
+				return refuse(ResourceError, "%s has not forwarded its dead letters within %v; repeat the action when it has none in transit",
 					queueName(p.q.name, p.q.vhost), forecastTime)
 			}
 			<-time.After(time.Millisecond) // no event marks the end of one queue's dead-lettering

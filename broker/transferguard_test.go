@@ -125,3 +125,19 @@ func TestStreamKeepsTheMessagesOfEarlierRequests(t *testing.T) {
 		t.Errorf("the stream has %d of %d moved messages", stored, moved)
 	}
 }
+
+func TestDeadLetterStreamKeepsTheTransferredMessages(t *testing.T) {
+	for _, size := range []int{1, 1000} {
+		n := newTestNode(t)
+		n.classic("from")
+		n.classic("to", deadLetterTo("dead", number("x-max-length", 10))...)
+		n.classic("dead", word("x-queue-type", "stream"), number("x-max-length-bytes", 100_000), number("x-stream-max-segment-size-bytes", 1000))
+		n.put("from", repeated(strings.Repeat("m", size), 1500))
+		r := n.transfer(Transfer{Browse: Browse{Queue: "from"}, Deed: Move, To: "to"})
+		n.commit()
+		appended := n.stream("dead").stream.Log.AppendedBytes()
+		if stored := n.b.VHostTotals("/").Stored; r.Done < 50 || stored != r.Done-10 || appended > 101_000 {
+			t.Errorf("size %d: the stream has %d of %d dead letters, in %d bytes", size, stored, r.Done-10, appended)
+		}
+	}
+}

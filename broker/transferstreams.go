@@ -10,6 +10,11 @@ import (
 	"github.com/firemq/firemq/broker/message"
 )
 
+// chunkOverhead is an upper estimate of the bytes that a stream stores for a chunk, beside its messages.
+const chunkOverhead = 96
+
+func (q *Queue) isLimitedStream() bool { return q.IsStream() && q.stream.Settings().SizeLimit() >= 0 }
+
 // streamRoom tracks the size limit of a stream during an action. The stream itself accepts every
 // message, and removes old segments later.
 type streamRoom struct {
@@ -53,9 +58,8 @@ func (x *transfer) roomIn(q *Queue) *streamRoom {
 	if x.streams[q] != nil {
 		return x.streams[q]
 	}
-	settings := q.stream.Settings()
-	room := newStreamRoom(q, settings)
-	if x.guardsLosses() && settings.SizeLimit() >= 0 {
+	room := newStreamRoom(q, q.stream.Settings())
+	if x.guardsLosses() && q.isLimitedStream() {
 		room.bytes = min(q.stream.Log.Headroom(), browse.StreamRoom(x.From))
 		room.guarded = q.stream.Log
 		room.initial = room.bytes
