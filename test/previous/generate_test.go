@@ -25,7 +25,7 @@ type profile struct {
 	sizes      []int  // of bodies
 	actions    string // repeated by their weight
 	types      string // likewise
-	targetOdds int    // one in so many queues has a dead-letter target
+	targetOdds int    // one in targetOdds queues has a dead-letter target
 }
 
 const allActions = "publish publish crash crash crash get get move move copy copy delete replay replay policy policy restart purge recreate"

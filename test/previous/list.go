@@ -32,7 +32,7 @@ type list []*Entry
 
 var (
 	validPlace   = regexp.MustCompile(`^(programs|scripts|[\w/]+\.(Test|Fuzz|Example)\w*)$`)
-	validSetting = regexp.MustCompile(`^FIREMQ_[A-Z0-9_]+=[^']*$`) // a shell script quotes it
+	validSetting = regexp.MustCompile(`^FIREMQ_[A-Z0-9_]+=[^']*$`)
 )
 
 func parseList(text string) (entries list, err error) {

@@ -3,7 +3,6 @@ package previous
 import (
 	"bytes"
 	"encoding/json"
-	"fmt"
 	"iter"
 	"maps"
 	"os"
@@ -143,20 +142,19 @@ func (p *oldPackage) goCommand(args ...string) *exec.Cmd {
 	return cmd
 }
 
-// wrapBinary returns a script that runs the new binary, and a file that grows by one byte at each
-// start. The script sets the variables, because the tests remove them from a broker's environment.
-func wrapBinary(t *testing.T, env []string) (script, starts string) {
-	script = filepath.Join(t.TempDir(), "firemq")
-	starts = script + ".starts"
-	text := "#!/bin/bash\n"
-	for _, v := range env {
-		text += fmt.Sprintf("export '%s'\n", v)
+// wrapBinary returns a program that runs the new binary, and a file that grows by one byte at each
+// start. The program sets the variables, because the tests remove them from a broker's environment.
+func wrapBinary(t *testing.T, env []string) (wrapper, starts string) {
+	wrapper = filepath.Join(t.TempDir(), "firemq")
+	out, err := exec.CommandContext(t.Context(), "go", "build", "-o", wrapper, "./wrapper").CombinedOutput()
+	if err != nil {
+		t.Fatalf("build the wrapper: %v\n%s", err, out)
 	}
-	// The name of a link to the binary, such as rabbitmq-server, selects its command.
-	text += fmt.Sprintf("echo >> '%s'\nexec -a \"$0\" '%s' \"$@\"\n", starts, brokertest.Binary(t))
+	conf := append([]string{brokertest.Binary(t)}, env...)
+	must.Succeed(t, os.WriteFile(wrapper+".conf", []byte(strings.Join(conf, "\n")), 0o600))
+	starts = wrapper + ".starts"
 	must.Succeed(t, os.WriteFile(starts, nil, 0o600))
-	must.Succeed(t, os.WriteFile(script, []byte(text), 0o700))
-	return script, starts
+	return wrapper, starts
 }
 
 // readEvents returns the last action and output of each top-level test. The key "" has the rest.
