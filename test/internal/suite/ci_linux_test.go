@@ -44,7 +44,7 @@ func TestCIKeepsResultsByTree(t *testing.T) {
 		{".ci/run all", true, "ran test-race", "ran test-system"},
 		{".ci/run status", true, "yet to pass 0 of", "race"},
 		{".ci/run", true, "ran test-race", "ran test-clock"},
-		{"EDIT=test-root .ci/run root", false, "files have changed", "=== passed"},
+		{"EDIT=test-root .ci/run root", true, "files have changed", "FAILED"},
 		{".ci/run status", false, "jobs\ntest\nsystem\n", "ran "},
 		{"rm edited && .ci/run status", false, "jobs\nroot\n", "system"},
 	} {
