@@ -254,7 +254,7 @@ func (ch *Channel) withdraw(l Late, release bool) {
 		}
 		return &failed
 	})
-	ch.settleAll(t, settleAll{left: failed, verb: VerbNack, requeue: true}, settleNow)
+	ch.settleAll(t, settleAll{left: failed, verb: verbWithdraw, requeue: true}, settleNow)
 	ch.settleAll(t, settleAll{left: released, verb: verbRelease, requeue: true}, settleNow)
 	if l.Consumer != nil {
 		l.Consumer.remove(t)

@@ -47,7 +47,7 @@ func (q *Queue) gateOnMark(t *turn, committed store.Position) {
 	if waiting {
 		q.await(committed)
 	}
-	q.sm.Pause(waiting || q.faults.InReadBackoff())
+	q.sm.Pause(waiting || q.mustWait())
 }
 
 // watchMark sets the timer that seals the mark of a queue with a backlog.

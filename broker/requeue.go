@@ -42,7 +42,10 @@ func (q *Queue) requeue(t *turn, c *Consumer, e *queue.Entry, verb Verb) (delaye
 	if e.Journaled && e.Msg != nil && (q.sm.Resident() > bounds.queueResident || q.b.pager.resident.Load() > bounds.brokerResident) {
 		dropCommitted(e, q.b.store.Committed())
 	}
-	cause := queue.Cause{Nacked: verb != verbClose, Failed: verb != VerbNack}
+	var cause queue.Cause
+	if verb != verbWithdraw {
+		cause = queue.Cause{Nacked: verb != verbClose, Failed: verb != VerbNack}
+	}
 	cause.RetryAt = q.retryTime(t, e, cause.Failed)
 	state := q.sm.RequeueFor(c.state(), *e, cause, t.now, &t.fx)
 	if q.countsDeliveries() {

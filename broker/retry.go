@@ -71,7 +71,7 @@ func (t *turn) wakeRefunded() {
 // retryRead resumes deliveries after a failed read. q.mu must be held.
 func (q *Queue) retryRead(t *turn) {
 	q.faults.EndReadBackoff()
-	q.sm.Pause(false)
+	q.sm.Pause(q.mustWait())
 	q.dispatch(t)
 }
 

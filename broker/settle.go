@@ -12,9 +12,10 @@ import (
 
 // The settlements that only the broker itself uses.
 const (
-	verbClose   = VerbReject + 1 + iota // the channel closed with the delivery unacked
-	verbRelease                         // requeued without a failed attempt
-	verbFail                            // a nack after a failed attempt
+	verbClose    = VerbReject + 1 + iota // the channel closed with the delivery unacked
+	verbRelease                          // requeued without a failed attempt
+	verbFail                             // a nack after a failed attempt
+	verbWithdraw                         // taken back from a consumer that has ended or timed out
 )
 
 // maxOps is how many settlements a channel collects before they are carried out.
@@ -148,7 +149,7 @@ func (ch *Channel) resolve(ops []op, to *settlements) (done int, err *Error) {
 			}
 		}
 		if upto > settleNow {
-			whole := settleAll{ch.unacked.Cut(upto), o.verb, o.requeue}
+			whole := settleAll{left: ch.unacked.Cut(upto), verb: o.verb, requeue: o.requeue}
 			if o.verb == VerbAck {
 				ch.tallyAcks(&to.acks, &whole.left)
 			}
@@ -309,6 +310,9 @@ func (ch *Channel) conclude(t *turn, s *slot, verb Verb, requeue bool) {
 		q.sm.Ack(s.Consumer.state(), &s.Entry)
 		q.die(t, queue.Dead{Entry: s.Entry, Reason: queue.Rejected})
 	}
+	if c := s.Consumer; c != nil && c.leaving && c.Unacked() == 0 {
+		q.setLeaving(nil)
+	}
 }
 
 // served carries out what settlements made possible. Lock held.
@@ -342,6 +346,7 @@ type settleAll struct {
 	left    unackedRing
 	verb    Verb
 	requeue bool
+	held    []*Queue // their deliveries wait until left is empty
 }
 
 // settleNow is how many deliveries of a settleAll are settled in the turn that asked for it, unless it is
@@ -354,6 +359,9 @@ const settleNow = 16 << 10
 func (ch *Channel) settleAll(t *turn, s settleAll, now int) {
 	if s.left.Trim(); s.left.Len() == 0 {
 		return
+	}
+	if s.requeue {
+		s.held = holdOrderedQueues(&s.left)
 	}
 	ch.settleSome(t, &s, now)
 	if s.left.Len() > 0 {
@@ -373,6 +381,11 @@ func (ch *Channel) settleSome(t *turn, s *settleAll, limit int) {
 		}
 		q.served(t)
 		q.mu.Unlock()
+	}
+	if s.left.Len() == 0 {
+		for _, q := range s.held {
+			q.locked(t, (*Queue).endHold)
+		}
 	}
 	ch.roomier(t)
 }

@@ -80,7 +80,7 @@ func (ch *Channel) observeDelivery(t *turn, q *Queue, e *queue.Entry, awaitsAck 
 
 // observeSettlement records the settle span of a sampled delivery. The queue's lock must be held.
 func (ch *Channel) observeSettlement(t *turn, s *slot, verb Verb, requeue bool) {
-	if verb == verbClose || verb == verbRelease || verb == verbFail {
+	if verb == verbClose || verb == verbRelease || verb == verbFail || verb == verbWithdraw {
 		verb = VerbNack
 	}
 	ch.peer.Lock()

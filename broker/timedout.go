@@ -38,7 +38,7 @@ func (ch *Channel) Suspend(l Late) (tags []uint64, first bool) {
 		ch.timedOut.Add(s.Tag, c)
 		return &late
 	})
-	ch.settleAll(t, settleAll{left: late, verb: VerbNack, requeue: true}, settleNow)
+	ch.settleAll(t, settleAll{left: late, verb: verbWithdraw, requeue: true}, settleNow)
 	return tags, first
 }
 

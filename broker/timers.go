@@ -27,6 +27,7 @@ const (
 	deliveryLogDue
 	queueVacancy
 	holderCheck
+	takeoverDue
 	exchangeVacancy // has no queue
 	timerKinds
 )
@@ -108,6 +109,8 @@ func (t *queueTimers) fire() {
 			it.q.endVacancy(turn)
 		case holderCheck:
 			it.q.checkHolder(turn)
+		case takeoverDue:
+			it.q.locked(turn, (*Queue).endReleaseWait)
 		case exchangeVacancy:
 			t.b.endExchangeVacancies(turn.mono)
 		}

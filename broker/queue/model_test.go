@@ -25,6 +25,7 @@ type model struct {
 	transit   bool
 	offered   bool    // see Queue.offerFirst
 	arrivals  []uint8 // the priorities of those in transit, as they came
+	departed  bool    // a consumer has returned messages behind those in transit
 	stranded  bool    // a message died that found those in transit before it and no more room
 	beyond    []Entry // those in transit that found no room, since the last change of limits
 }
@@ -209,7 +210,7 @@ func (m *model) pop() Entry {
 // arrive makes a message ready.
 func (m *model) arrive(e Entry) {
 	if len(m.ready) == 0 {
-		m.arrivals, m.beyond = nil, nil
+		m.arrivals, m.beyond, m.departed = nil, nil, false
 	}
 	if m.transit && m.room() <= len(m.ready) && m.cfg.MaxBytes != None {
 		m.beyond = append(m.beyond, e)
@@ -361,6 +362,46 @@ func testModel(t *testing.T) {
 			}
 			return rapid.SampledFrom(m.consumers).Draw(t, "consumer")
 		}
+		requeue := func(c *Consumer, e Entry, nacked bool) {
+			q.RequeueAs(c, e, nacked, now, &out)
+			q.Requeued(&out)
+
+			e.Redelivered = true
+			e.Deliveries++
+			m.offered = m.offered || m.cfg.OfferFirst
+			var dead []Dead
+			switch {
+			case m.cfg.DeliveryLimit != None && int64(e.Deliveries) > m.cfg.DeliveryLimit:
+				dead = []Dead{{e, DeliveryLimit}}
+			case m.transit && len(m.ready) > 0 && m.cfg.OfferFirst && e.expired(now):
+				dead = []Dead{{e, Expired}}
+			case m.transit && len(m.ready) > 0 && !m.cfg.OfferFirst && m.doom(e, now) != nil:
+				dead = m.doom(e, now)
+			default:
+				m.transit = m.transit && len(m.ready) > 0
+				m.arrive(e)
+				m.departed = m.departed || m.transit && !nacked
+			}
+			if limit := sweep; !m.transit && !m.cfg.OfferFirst {
+				dead = append(dead, m.trim(&limit)...)
+			}
+			wantDead(dead)
+		}
+		cancel := func(c *modelConsumer) {
+			q.RemoveConsumer(c.Consumer)
+			m.consumers = slices.DeleteFunc(m.consumers, func(x *modelConsumer) bool { return x == c })
+			if m.active == c {
+				m.active = nil
+				for _, x := range m.consumers {
+					if m.active == nil || x.Priority > m.active.Priority {
+						m.active = x
+					}
+				}
+			}
+			if len(m.takers()) == 0 {
+				m.transit = false
+			}
+		}
 
 		places := [...]Place{Before(false), Before(true)}
 		t.Repeat(map[string]func(*rapid.T){
@@ -497,6 +538,10 @@ func testModel(t *testing.T) {
 				out.Deliver = nil
 				m.settle(committed, sweep)
 				dead := m.ripen(now)
+				if m.departed {
+					slices.SortFunc(m.arrivals, func(a, b uint8) int { return cmp.Compare(b, a) })
+					m.departed = false
+				}
 				wantMore := false
 				for len(m.ready) > 0 {
 					if left == 0 { // the end: whom the queue asked in vain is parked by now
@@ -619,28 +664,19 @@ func testModel(t *testing.T) {
 			},
 			"requeue": func(t *rapid.T) {
 				c, e := someUnacked(t)
-				q.Requeue(c, e, now, &out)
-				q.Requeued(&out)
-
-				e.Redelivered = true
-				e.Deliveries++
-				m.offered = m.offered || m.cfg.OfferFirst
-				var dead []Dead
-				switch {
-				case m.cfg.DeliveryLimit != None && int64(e.Deliveries) > m.cfg.DeliveryLimit:
-					dead = []Dead{{e, DeliveryLimit}}
-				case m.transit && len(m.ready) > 0 && m.cfg.OfferFirst && e.expired(now):
-					dead = []Dead{{e, Expired}}
-				case m.transit && len(m.ready) > 0 && !m.cfg.OfferFirst && m.doom(e, now) != nil:
-					dead = m.doom(e, now)
-				default:
-					m.transit = m.transit && len(m.ready) > 0
-					m.arrive(e)
+				requeue(c, e, true)
+			},
+			// The next consumer takes over, perhaps while publishes wait for their commit.
+			"disconnect": func(t *rapid.T) {
+				c := someConsumer(t)
+				for _, d := range m.unacked {
+					if d.Consumer == c.Consumer {
+						c.held--
+						requeue(d.Consumer, d.Entry, false)
+					}
 				}
-				if limit := sweep; !m.transit && !m.cfg.OfferFirst {
-					dead = append(dead, m.trim(&limit)...)
-				}
-				wantDead(dead)
+				m.unacked = slices.DeleteFunc(m.unacked, func(d Delivery) bool { return d.Consumer == c.Consumer })
+				cancel(c)
 			},
 			"consume": func(t *rapid.T) {
 				if len(m.consumers) == 6 {
@@ -660,22 +696,7 @@ func testModel(t *testing.T) {
 					m.active = c
 				}
 			},
-			"cancel": func(t *rapid.T) {
-				c := someConsumer(t)
-				q.RemoveConsumer(c.Consumer)
-				m.consumers = slices.DeleteFunc(m.consumers, func(x *modelConsumer) bool { return x == c })
-				if m.active == c {
-					m.active = nil
-					for _, x := range m.consumers {
-						if m.active == nil || x.Priority > m.active.Priority {
-							m.active = x
-						}
-					}
-				}
-				if len(m.takers()) == 0 {
-					m.transit = false
-				}
-			},
+			"cancel": func(t *rapid.T) { cancel(someConsumer(t)) },
 			"grant": func(t *rapid.T) {
 				c := someConsumer(t)
 				if !c.Credited {

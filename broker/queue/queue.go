@@ -740,6 +740,8 @@ func (q *Queue) dispatch(now int64, committed uint64, limit int, out *Effects) (
 	plain := q.ready.levels == nil
 	if plain {
 		q.ready.plain.fifo.warm(0, warmAhead)
+	} else if q.transit && !q.paused { // a long requeue pauses the queue, which then sorts only once
+		q.ready.levels.arrivals.update()
 	}
 	for q.ready.n > 0 {
 		var e *Entry

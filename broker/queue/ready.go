@@ -4,6 +4,7 @@ import (
 	"iter"
 	"math"
 	"math/bits"
+	"slices"
 	"sync"
 	"unsafe"
 )
@@ -500,6 +501,18 @@ func (h heap) init() {
 type arrivals struct {
 	all []uint8
 	at  int // those before it have left
+	// outdated means that a consumer has left. The messages in transit may have been meant for it, so
+	// they must not overtake those that it has returned.
+	outdated bool
+}
+
+// update replaces an outdated order of arrival with the order of the levels.
+func (a *arrivals) update() {
+	if a.outdated {
+		slices.Sort(a.all[a.at:])
+		slices.Reverse(a.all[a.at:])
+		a.outdated = false
+	}
 }
 
 // arrivalsKept is how many of those that have left it keeps at most, if they are the greater part.
@@ -533,6 +546,7 @@ func (a *arrivals) drop(ls *levels, gone []Entry) {
 }
 
 func (a *arrivals) reset() {
+	a.outdated = false
 	if a.all, a.at = a.all[:0], 0; cap(a.all) > 4*arrivalsKept {
 		a.all = nil
 	}

@@ -2,7 +2,8 @@ package queue
 
 // Cause describes why a delivery comes back.
 type Cause struct {
-	// Nacked is true if the client refused the message, and false if its channel closed.
+	// Nacked is true if the client refused the message, and false if the broker takes it back,
+	// as when its channel closes.
 	Nacked bool
 	// Failed is false for a return, with which a client says that it has not processed the message.
 	Failed bool
@@ -44,6 +45,9 @@ func (q *Queue) RequeueFor(c *Consumer, e Entry, cause Cause, now int64, out *Ef
 		q.delay()[retries].push(&e)
 	case q.readmit(&e, now, out):
 		q.reinsert(&e)
+		if q.transit && !cause.Nacked && q.ready.levels != nil {
+			q.ready.levels.arrivals.outdated = true
+		}
 	}
 	q.checkNow()
 	return e.State()

@@ -94,6 +94,7 @@ func TestQualifyAsRoot(t *testing.T) {
 		if upgrades && !upgradesFirst {
 			c.upgrade()
 		}
+		c.load.startTakeovers()
 		c.load.startOffloading()
 		c.awaitOffloaded(true)
 		c.injectFaults(selected)
