@@ -16,12 +16,13 @@ const forecastTime = 20 * time.Second
 // dead letters to their targets. It runs the queues' own code on copies, and changes nothing. It
 // assumes that no consumer takes a message meanwhile. It belongs to one goroutine, which holds no lock.
 type forecast struct {
-	b        *Broker
-	now      int64 // Unix ms
-	deadline time.Time
-	settings map[*Queue]*effective // of the queues whose policies change
-	queues   map[*Queue]*queueForecast
-	order    []*queueForecast
+	b         *Broker
+	now       int64 // Unix ms
+	deadline  time.Time
+	settings  map[*Queue]*effective // of the queues whose policies change
+	untrimmed map[*Queue]bool       // those of them that shrink, and get their limits only in their turn
+	queues    map[*Queue]*queueForecast
+	order     []*queueForecast
 	// rerouted means that the action also changes routes, so today's say nothing about dead letters.
 	rerouted bool
 	reached  map[Object]map[string]bool // the queues behind an exchange; see feeds
@@ -74,7 +75,7 @@ const maxUntried = 1024
 func newForecast(b *Broker) *forecast {
 	return &forecast{
 		b: b, now: b.opt.Now(), deadline: time.Now().Add(forecastTime),
-		settings: map[*Queue]*effective{}, queues: map[*Queue]*queueForecast{},
+		settings: map[*Queue]*effective{}, untrimmed: map[*Queue]bool{}, queues: map[*Queue]*queueForecast{},
 		lineages: make([]lineage, 1), lineageIDs: map[lineage]uint16{}, reached: map[Object]map[string]bool{},
 	}
 }
@@ -148,7 +149,11 @@ func (p *queueForecast) startTrial() {
 		q.mu.Lock()
 	}
 	q.mu.Unlock()
-	p.trial.Reconfigure(p.settings.Config, p.remove)
+	settings := p.settings
+	if p.f.untrimmed[q] {
+		settings = settings.untrimmed()
+	}
+	p.trial.Reconfigure(settings.Config, p.remove)
 	for _, a := range p.untried {
 		p.trial.Publish(&a.attributes, a.size, a.from, p.remove)
 	}

@@ -96,20 +96,22 @@ func (b *Broker) listPolicies() (list []PolicyDef) {
 }
 
 // applyPolicies gives q the settings of its vhost's current policies. No lock is held.
-func (q *Queue) applyPolicies(v *VHost) { q.applyPoliciesUnless(v, nil) }
+func (q *Queue) applyPolicies(v *VHost) { q.adoptPolicies(v, false) }
 
-// applyPoliciesUnless is applyPolicies, unless postpone is set and returns true for the new settings.
-func (q *Queue) applyPoliciesUnless(v *VHost, postpone func(*Queue, *effective) bool) (applied bool) {
+// adoptPolicies is applyPolicies. With postponeTrim, a queue that would shrink gets all other settings,
+// and applyPolicies must follow.
+func (q *Queue) adoptPolicies(v *VHost, postponeTrim bool) (postponed bool) {
 	t := q.b.newTurn()
 	defer t.free()
 	q.b.topo.RLock() // so that the last of several concurrent changes wins
 	defer q.b.topo.RUnlock()
 	s := v.settingsOf(q)
-	if postpone != nil && postpone(q, s) {
-		return false
+	postponed = postponeTrim && q.shrinks(s)
+	if postponed {
+		s = s.untrimmed()
 	}
 	q.reconfigure(t, s)
-	return true
+	return postponed
 }
 
 // reconfigure applies new settings at once.

@@ -41,6 +41,9 @@ func (f *forecast) changePolicies(r *Review, v *VHost, changes []*catalog.Policy
 	var pace pacer
 	for _, q := range queues { // all first, because one can be the dead-letter queue of another
 		f.settings[q] = future.settingsOf(q)
+		if !samePolicies(&q.settings.Load().Governing, &f.settings[q].Governing) && q.shrinks(f.settings[q]) {
+			f.untrimmed[q] = true
+		}
 		pace.count()
 	}
 	for _, q := range queues {
@@ -118,8 +121,9 @@ func (p *queueForecast) reconfigure(old *effective, feeders func() []*Queue) {
 		}
 		return
 	}
-	if q.shrinks(s) {
+	if p.f.untrimmed[q] {
 		p.startTrial()
+		p.trial.Reconfigure(s.Config, p.remove)
 	}
 	// Retained dead letters get one last attempt under the new settings.
 	switch n := held[inventory.DeadLetters]; {

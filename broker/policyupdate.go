@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/policy"
@@ -119,9 +120,10 @@ func (u *PolicyUpdate) enableOffloading() *Error {
 	return nil
 }
 
-// Apply reconfigures the existing exchanges and queues.
+// Apply reconfigures the existing exchanges and queues. It can wait for dead letters to be read from disk.
 func (u *PolicyUpdate) Apply() {
 	b := u.b
+	deadline := time.Now().Add(trimWait)
 	var p pacer
 	for v, changes := range u.existingVHosts {
 		exchanges, queues := b.affectedBy(v, changes)
@@ -133,21 +135,31 @@ func (u *PolicyUpdate) Apply() {
 			b.topo.Unlock()
 			p.count()
 		}
-		// Queues that shrink come last, so that their dead letters meet the new limits of the others.
+		// No queue shrinks before all have their new settings, which decide the fate of its dead letters.
 		var shrinking []*Queue
 		for _, q := range queues {
-			applied := q.applyPoliciesUnless(v, (*Queue).shrinks)
-			if !applied {
+			postponed := q.adoptPolicies(v, true)
+			if postponed {
 				shrinking = append(shrinking, q)
 			}
 			p.count()
 		}
-		for _, q := range shrinking {
-			q.applyPolicies(v)
-			p.count()
-		}
 		v.acls.table.TopologyChanged()
 		b.federationChanged()
+		trimInTurn(v, shrinking, deadline)
+	}
+}
+
+// trimInTurn applies the postponed limits to one queue after the other, as forecast.changePolicies does.
+// After the deadline, the remaining queues shrink concurrently.
+func trimInTurn(v *VHost, queues []*Queue, deadline time.Time) {
+	var p pacer
+	for i, q := range queues {
+		q.applyPolicies(v)
+		if i < len(queues)-1 && q.settings.Load().DeadLetterExchange != nil {
+			q.finishTrim(deadline, (*Queue).isForwarding)
+		}
+		p.count()
 	}
 }
 

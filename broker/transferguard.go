@@ -2,7 +2,6 @@ package broker
 
 import (
 	"slices"
-	"time"
 
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
@@ -141,19 +140,14 @@ func (f *forecast) awaitDeadLetters() *Error {
 		return nil
 	}
 	for _, p := range f.order {
-		for p.feedsBounded && p.q.isForwarding() {
-			if time.Now().After(f.deadline) {
-				return refuse(ResourceError, "%s has not forwarded its dead letters within %v; repeat the action when it has none in transit",
-					queueName(p.q.name, p.q.vhost), forecastTime)
-			}
-			<-time.After(time.Millisecond) // no event marks the end of one queue's dead-lettering
+		if !p.feedsBounded {
+			continue
+		}
+		finished := p.q.finishTrim(f.deadline, (*Queue).isForwarding)
+		if !finished {
+			return refuse(ResourceError, "%s has not forwarded its dead letters within %v; repeat the action when it has none in transit",
+				queueName(p.q.name, p.q.vhost), forecastTime)
 		}
 	}
 	return nil
-}
-
-func (q *Queue) isForwarding() bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return !q.deleted && q.limbo > q.retrying
 }

@@ -259,6 +259,7 @@ type Queue struct {
 	retained *ready // dead letters that wait for a retry; nil when there are none
 	requeues uint64 // see Requeues
 	suspects suspectCount
+	trimming bool // an excess is left to Expire; see trim.go
 
 	debug debug
 }
@@ -362,7 +363,7 @@ func (q *Queue) Publish(m *message.Message, journaled bool, now int64, out *Effe
 		if q.grace > 0 {
 			q.grace--
 		}
-		q.fit(now, out)
+		q.fit(e.Size, now, out)
 	}
 	q.checkNow()
 	return e, true
@@ -441,7 +442,7 @@ func (q *Queue) replay(now int64, out *Effects) (dead int) {
 	for i := range all {
 		q.ready.requeue(&all[i])
 		q.noteExpiry(&all[i])
-		q.fit(now, out)
+		q.fit(all[i].Size, now, out)
 	}
 	return len(all) - q.ready.n
 }
@@ -449,13 +450,14 @@ func (q *Queue) replay(now int64, out *Effects) (dead int) {
 // fit lets go what has to once a message has become ready that is not in transit: from the head until the
 // queue is within its limits, then what has expired and is the head only now. So each message finds the queue as if
 // it came alone.
-func (q *Queue) fit(now int64, out *Effects) {
+func (q *Queue) fit(size uint32, now int64, out *Effects) {
 	q.offer()
 	// The timer can be late, and expired messages of one level must not push out those of another.
 	if q.cfg.StrictPriorities && q.over() && q.expire(now, sweep, out) == sweep {
 		return
 	}
-	if q.trim(sweep, out) > 0 || q.ready.n == 1 {
+	dropped := q.trimFor(size, out)
+	if dropped > 0 || q.ready.n == 1 {
 		q.expire(now, sweep, out)
 	}
 }
@@ -520,7 +522,7 @@ func (q *Queue) ripen(now int64, limit int, out *Effects) (n int) {
 		q.noteExpiry(&e)
 		if !q.transit {
 			q.offerFirst()
-			q.fit(now, out)
+			q.fit(e.Size, now, out)
 		}
 	}
 	return n
@@ -568,42 +570,6 @@ func (q *Queue) refuses(size int64, transit bool) bool {
 		return stay > 0 && (stay != q.beyond.n || q.beyond.bytes+size > limit)
 	}
 	return false
-}
-
-// over says whether the ready messages and waiting retries exceed a limit that drops from the head.
-// It is false while consumers get the first offer.
-func (q *Queue) over() bool {
-	if q.cfg.MaxLength < 0 && q.cfg.MaxBytes < 0 || q.cfg.Overflow != DropHead || q.ready.n == 0 {
-		return false
-	}
-	return q.exceedsLimits()
-}
-
-func (q *Queue) exceedsLimits() bool {
-	if q.grace > 0 && q.consumers.takers > 0 {
-		return false
-	}
-	n, bytes := q.Retries()
-	return q.cfg.MaxLength >= 0 && int64(q.ready.n+n) > q.cfg.MaxLength ||
-		q.cfg.MaxBytes >= 0 && q.ready.bytes+bytes > q.cfg.MaxBytes
-}
-
-// TrimTo drops messages from the head while the queue is over its limits and holds more than bytes.
-// Publish drops one sweep at most, and leaves the others to the timer.
-func (q *Queue) TrimTo(bytes int64, out *Effects) {
-	for q.ready.bytes > bytes && !q.transit && q.over() {
-		q.die(MaxLen, out)
-	}
-	q.checkNow()
-}
-
-// trim drops at most limit messages from the head until the queue is within its limits.
-func (q *Queue) trim(limit int, out *Effects) (dropped int) {
-	for dropped < limit && q.over() {
-		q.die(MaxLen, out)
-		dropped++
-	}
-	return dropped
 }
 
 // head is the message that leaves next, while there is one: those in transit leave as they came, whatever
@@ -767,10 +733,10 @@ func (q *Queue) dispatch(now int64, committed uint64, limit int, out *Effects) (
 				batch = left // as in RabbitMQ, the whole excess goes before the next head expires
 			}
 			q.transit, q.grace = false, 0
-			for left -= q.expire(now, left, out); left > 0 && q.over(); left -= q.expire(now, left, out) {
+			for left -= q.expire(now, left, out); left > 0 && q.trimsNow(); left -= q.expire(now, left, out) {
 				left -= q.trim(min(batch, left), out)
 			}
-			more = left == 0 && (q.due(now) || q.over())
+			more = left == 0 && (q.due(now) || q.trimsNow())
 			break
 		}
 		if left == 0 || bytes >= dispatchBytes {
@@ -924,7 +890,7 @@ func (q *Queue) Expire(now int64, out *Effects) {
 	}
 	if !q.transit {
 		n := q.expire(now, sweep, out)
-		q.trim(sweep-n, out)
+		q.trimSweep(sweep-n, out)
 		q.expunge(now, sweep, out)
 	}
 	q.checkNow()

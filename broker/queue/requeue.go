@@ -99,8 +99,8 @@ func (q *Queue) Reclaim(c *Consumer, e Entry) {
 // Requeued applies DropHead limits to what came back, all of it at once as in RabbitMQ: 1,024 messages at most
 // go, with OfferFirst none before Dispatch. Reject modes do not apply to it.
 func (q *Queue) Requeued(out *Effects) {
-	if !q.transit && !q.cfg.OfferFirst {
-		q.trim(sweep, out)
+	if !q.transit && !q.cfg.OfferFirst && q.trimsNow() {
+		q.trimSweep(sweep, out)
 	}
 	q.checkNow()
 }

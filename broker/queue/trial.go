@@ -53,6 +53,7 @@ func (t *Trial) Copy(from *Queue) (more bool) {
 }
 
 // Reconfigure ends the copying, and applies cfg. It passes the removed entries to dead in batches.
+// It can be called again.
 func (t *Trial) Reconfigure(cfg Config, dead func([]Dead)) {
 	t.page = nil
 	t.q.Restored()
@@ -84,7 +85,7 @@ func (t *Trial) Publish(a *message.Attributes, size int, from Source, dead func(
 	var out Effects
 	if !t.q.fleets(&e, t.now, &out) {
 		t.q.Restore(e)
-		t.q.fit(t.now, &out)
+		t.q.fit(e.Size, t.now, &out)
 	}
 	t.finish(&out, dead)
 }
