@@ -27,6 +27,9 @@ func (ch *Channel) closeCounts(s *slot) bool {
 	if ch.conn.InHandover() || s.Consumer != nil && s.Consumer.spares || oversized {
 		return false
 	}
+	if ch.conn.severed != nil && ch.conn.severed() {
+		return false
+	}
 	if ch.countedOnClose == nil {
 		return true
 	}
@@ -36,15 +39,22 @@ func (ch *Channel) closeCounts(s *slot) bool {
 
 // countedOnCrash returns the pending deliveries for which a crash of the broker is a failed attempt.
 // A count in the journal cannot decrease, so that excludes the ones that may wait in a client's buffer
-// and then be released. The queue's lock must be held.
+// and then be released. A failover excludes them for all clients. The queue's lock must be held.
 func (c *Consumer) countedOnCrash() []queue.Entry {
 	switch {
-	case !c.q.quorum || c.NoAck || c.spares || len(c.pending) == 0:
+	case !c.q.countsCrashes() || c.NoAck || c.spares || len(c.pending) == 0:
 		return nil
-	case !c.releases:
+	case !c.releases && !c.q.b.opt.SpareFailovers:
 		return c.pending
 	case c.state().Unacked() == len(c.pending): // the application is waiting for the first one
 		return c.pending[:1]
 	}
 	return nil
+}
+
+// countsCrashes reports whether a crash of the broker can count toward the queue's delivery limit. That
+// removes a message which crashes the broker. A failover usually has another cause, so it counts only
+// if a dead-letter exchange receives the message.
+func (q *Queue) countsCrashes() bool {
+	return q.quorum && (!q.b.opt.SpareFailovers || q.settings.Load().DeadLetterExchange != nil)
 }

@@ -37,6 +37,15 @@ func (s *Server) leaderless() bool { return s.opt.Cluster != nil && !s.opt.Clust
 
 func (s *Server) catchingUp() bool { return s.opt.Cluster != nil && s.opt.Cluster.Status().Starting }
 
+// unstableFollower excludes the leader, so that one node stays ready when all disks are slow.
+func (s *Server) unstableFollower() bool {
+	if s.opt.Cluster == nil {
+		return false
+	}
+	c := s.opt.Cluster.Status()
+	return c.Self != c.Leader && slices.ContainsFunc(c.Nodes, func(n status.Node) bool { return n.Name == c.Self && n.DiskUnstable })
+}
+
 func getCluster(r *request) error { return r.ok(r.s.cluster()) }
 
 func putMember(r *request) error {

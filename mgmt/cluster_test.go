@@ -274,6 +274,17 @@ func TestClusterWithoutLeader(t *testing.T) {
 	m.responds("GET //metrics", nil, 200, "firemq_cluster_has_leader 0")
 }
 
+func TestOnlyTheLeaderIsReadyWithAnUnstableDisk(t *testing.T) {
+	leader, follower := startPair(t)
+	for i := range leader.view.Nodes {
+		leader.change(func() { leader.view.Nodes[i].DiskUnstable = true })
+		follower.change(func() { follower.view.Nodes[i].DiskUnstable = true })
+	}
+	leader.responds("GET //healthz?ready", nil, 200)
+	follower.responds("GET //healthz?ready", nil, 503, "disk stalls repeatedly")
+	leader.finding("cluster-node-disk-unstable", "firemq@c")
+}
+
 func TestClusterHealth(t *testing.T) {
 	m, _ := startPair(t)
 	const critical, size = "GET /health/checks/node-is-quorum-critical", "GET /health/checks/reached-target-cluster-size"

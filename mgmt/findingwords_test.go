@@ -64,6 +64,8 @@ var findings = map[string]words{
 		"Check or replace the node's disk. This finding ends when the node restarts."},
 	"cluster-node-disk-full": {api.Critical, "node", `The node's disk is full\.`, `It cannot store log entries .+`,
 		"Free or add disk space on that node. It then continues without a restart."},
+	"cluster-node-disk-unstable": {api.Warning, "node", `The node's disk stalls repeatedly, .+`, `Unless the node leads, .+`,
+		"Check the latency and the throughput limit of the node's disk."},
 	"cluster-node-throttling": {api.Warning, "node", `The leader throttles publishers .+`, `The node copies data more slowly .+`,
 		"Check the node's disk and network, or set cluster.allow_lag to let it fall behind."},
 	"cluster-node-drained": {api.Note, "node", `The node is drained\.`, `It stores data and votes, .+`,

@@ -114,6 +114,11 @@ func (d *doctor) cluster() {
 				"It omits "+strings.Join(unlisted, ", ")+". If this node is replaced while they are down, it founds a second cluster.",
 				"List all members in its --cluster-peers, and restart it.")
 		}
+		if n.DiskUnstable {
+			found(api.Warning, "cluster-node-disk-unstable", "The node's disk stalls repeatedly, which disconnects its clients.",
+				"Unless the node leads, it fails its readiness check until a minute has passed without a stall.",
+				"Check the latency and the throughput limit of the node's disk.")
+		}
 		if n.Throttling {
 			found(api.Warning, "cluster-node-throttling", "The leader throttles publishers until the node has caught up.",
 				"The node copies data more slowly than publishers write it.",

@@ -107,6 +107,10 @@ func (m *member) lead(t *cluster.Term) error {
 	defer s.alarms.stalled(nil) // a journal that ends during a stall does not report its end
 	o.OnFatal, o.Now = fail, m.Now
 	o.ClusterName = m.defaultClusterName()
+	if !s.opt.Cluster.CountDisconnects {
+		o.SpareFailovers = true
+		o.WatchTunnel = func(c *broker.ConnInfo) func() bool { return m.WatchTunnel(c.Local) }
+	}
 	o.OnReplayed = func(_ bool, damage []journal.Damage) error {
 		for _, d := range damage { // skipping damage that only this copy has would lose data everywhere
 			if err := t.VerifyLocal(d.File); err != nil {

@@ -21,6 +21,8 @@ type Cluster struct {
 	ElectionTimeout time.Duration // 0: 500 ms
 	PreferredLeader string        // the node that should lead while it is healthy; "": none
 	AllowLag        bool          // let a slow node fall behind instead of throttling publishers
+	// CountDisconnects makes failovers and failed nodes count toward delivery limits, as failed clients do.
+	CountDisconnects bool
 
 	// Service is the domain of a StatefulSet's headless Service. Its pods then replace Peers.
 	Service      string
@@ -93,6 +95,11 @@ var clusterSettings = []Setting{
 		Flag: "cluster-allow-lag", Section: "cluster", Key: "allow_lag", Default: "false", kind: boolean,
 		Help:  "let a slow node fall behind instead of throttling publishers until it has caught up",
 		apply: field(func(c *Config) *bool { return &c.Options.Cluster.AllowLag }, parseBool),
+	},
+	{
+		Flag: "cluster-count-disconnects", Section: "cluster", Key: "count_disconnects", Default: "false", kind: boolean,
+		Help:  "count a failover or a failed node toward the delivery limit of every unacknowledged message",
+		apply: field(func(c *Config) *bool { return &c.Options.Cluster.CountDisconnects }, parseBool),
 	},
 }
 

@@ -162,6 +162,9 @@ func nodeState(n status.Node) string {
 	if n.DiskFull {
 		state += ", disk full (waiting for free space)"
 	}
+	if n.DiskUnstable {
+		state += ", disk unstable"
+	}
 	if n.Throttling {
 		state += ", throttling publishers"
 	}

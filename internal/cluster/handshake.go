@@ -43,6 +43,7 @@ type report struct {
 	// Founding is the version with which the node would found a cluster. Earlier releases use MaxVersion.
 	Founding  int               `json:"founding_version,omitempty"`
 	Stalled   bool              `json:"stalled,omitempty"`
+	Unstable  bool              `json:"unstable,omitempty"`
 	Lag       map[uint64]uint64 `json:"lag,omitempty"` // by member ID; from the leader
 	Log       status.Log        `json:"log"`
 	Damaged   int               `json:"damaged,omitempty"`

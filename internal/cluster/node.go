@@ -72,6 +72,7 @@ type Node struct {
 	timeouts
 	term          atomic.Pointer[Term]
 	stalled       atomic.Bool // see watchdog
+	unstable      atomic.Bool // see stallHistory
 	diskFull      atomic.Bool // see awaitSpace
 	capacity      atomic.Pointer[capacity]
 	receiving     sync.Mutex // held while a snapshot is fetched

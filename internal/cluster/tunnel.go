@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -29,13 +30,19 @@ var ErrNoLeader = errors.New("the cluster has no serving leader; check that a ma
 // forwarding is the part of a Node that relays clients to the leader.
 type forwarding struct {
 	tunnels atomic.Int64
-	// entries maps the Origin.Local of each open tunnel on the leader to the name of its entry node.
+	// entries maps the Origin.Local of each open tunnel on the leader to its tunnelEntry.
 	// The keys are pointers, so equal addresses on different machines are distinct.
 	entries sync.Map
 
 	dialing sync.Mutex      // guards the remaining fields
 	mux     *forwarded.Mux  // to the leader; nil before the first client
 	muxView context.Context // the view.ctx that mux belongs to
+}
+
+// tunnelEntry describes the way of a forwarded client to the leader.
+type tunnelEntry struct {
+	node   string
+	stream *forwarded.Stream // nil if the tunnel has a connection of its own
 }
 
 // preamble is forwarded.Origin on the wire. An empty address is a Unix socket.
@@ -237,18 +244,27 @@ func (n *Node) CloseClients(ctx context.Context) {
 
 // EntryNode returns the node that forwards the client with this local address, or "" for a client
 // of this node.
-func (n *Node) EntryNode(local net.Addr) string {
-	entry, _ := n.entries.Load(local)
-	name, _ := entry.(string)
-	return name
+func (n *Node) EntryNode(local net.Addr) string { return n.entryOf(local).node }
+
+func (n *Node) entryOf(local net.Addr) tunnelEntry {
+	found, _ := n.entries.Load(local)
+	entry, _ := found.(tunnelEntry)
+	return entry
+}
+
+// WatchTunnel returns Stream.Severed of the forwarded client with this local address, or nil.
+func (n *Node) WatchTunnel(local net.Addr) (severed func() bool) {
+	if stream := n.entryOf(local).stream; stream != nil {
+		return stream.Severed
+	}
+	return nil
 }
 
 // closeClientsOf closes the clients of one node on the leader.
 func (n *Node) closeClientsOf(node string) {
 	if clients := n.acceptor(); clients != nil {
 		clients.CloseForHandover(func(local net.Addr) bool {
-			entry, forwarded := n.entries.Load(local)
-			return entry == node || !forwarded && node == n.cfg.Name
+			return cmp.Or(n.EntryNode(local), n.cfg.Name) == node
 		})
 	}
 }
@@ -362,7 +378,8 @@ func (n *Node) receiveClient(c halfCloser, from string) error {
 // Otherwise the client's unacked messages and exclusive queues would stay locked until its heartbeat
 // timeout.
 func (n *Node) register(c halfCloser, o forwarded.Origin, node string) net.Conn {
-	n.entries.Store(o.Local, node)
+	stream, _ := c.(*forwarded.Stream)
+	n.entries.Store(o.Local, tunnelEntry{node, stream})
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	up := n.ctx
@@ -372,6 +389,9 @@ func (n *Node) register(c halfCloser, o forwarded.Origin, node string) net.Conn 
 	stop := context.AfterFunc(up, func() {
 		if _, isMember := n.currentView().membership.byName(node); !isMember {
 			sleep(n.ctx, removalGrace)
+		}
+		if stream != nil {
+			stream.MarkSevered()
 		}
 		c.Close()
 	})

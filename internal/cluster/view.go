@@ -151,7 +151,7 @@ func (n *Node) report() report {
 	r := report{
 		Name: n.cfg.Name, Process: n.process, Peers: slices.Sorted(maps.Keys(n.cfg.Peers)), MaxVersion: maxVersion,
 		Founding:     n.cfg.defaultVersion(),
-		availability: n.availability(), Stalled: n.stalled.Load(), Resources: n.cfg.Resources(),
+		availability: n.availability(), Stalled: n.stalled.Load(), Unstable: n.unstable.Load(), Resources: n.cfg.Resources(),
 		AutoJoin: n.cfg.AutoJoin, Copy: n.copyProgress(), AwaitsStop: n.awaitsStop.holds(), MayStop: n.mayStop.holds(),
 	}
 	if n.loaded.Load() {
@@ -256,6 +256,7 @@ func (n *Node) Status() status.Cluster {
 		node.AwaitsStop, node.Stopping = up && r.AwaitsStop, up && (r.MayStop || r.Stopping)
 		node.Damaged, node.Log, node.Resources = r.Damaged, r.Log, r.Resources
 		node.Drained, node.DiskFull, node.Preferred = r.Drained, r.DiskFull, r.Preferred
+		node.DiskUnstable = r.Unstable
 		node.Recovering, node.LogDamage = r.Recovering, r.LogDamage
 		node.MaxVersion, node.Peers, node.ClaimedBy, node.ClockOffsetMillis = r.MaxVersion, r.Peers, r.Rival, r.ClockOffset
 		if r.AutoJoin {
@@ -272,38 +273,4 @@ func (n *Node) Status() status.Cluster {
 	}
 	s.Starting = !n.caughtUp
 	return s
-}
-
-// watchdog disconnects the clients of a node whose Raft goroutine is stuck in disk I/O or waits for space.
-// That goroutine cannot notice that the other nodes have elected a new leader. The watchdog does no I/O,
-// so the delay of its own timer shows whether the process is short of CPU time.
-func (n *Node) watchdog() {
-	policy := timeoutPolicy{configured: n.cfg.ElectionTimeout, needed: n.cfg.ElectionTimeout}
-	for suspected, asleep := false, time.Now(); sleep(n.ctx, reportInterval); asleep = time.Now() {
-		lag, clients := time.Since(asleep)-reportInterval, 0
-		if n.cfg.Clients != nil {
-			clients = n.cfg.Clients()
-		}
-		needed := policy.update(time.Now(), lag, clients, n.deposed.Swap(false))
-		n.neededTimeout.Store(int64(needed))
-
-		// Two readings distinguish a stuck goroutine from a process that was suspended.
-		stuck := time.Since(n.started)-time.Duration(n.lastTick.Load()) > n.linkTimeout()
-		stalled := stuck && suspected
-		if suspected = stuck; n.stalled.Swap(stalled) || !stalled {
-			continue
-		}
-		if n.diskFull.Load() {
-			n.cfg.Log.Error("the disk is still full; disconnecting clients so that they can use another node")
-		} else {
-			n.cfg.Log.Error("the disk does not respond; disconnecting clients so that they can use another node")
-		}
-		if t := n.term.Load(); t != nil {
-			t.lose()
-		}
-		n.mu.Lock()
-		n.view.cancel()
-		n.view.leader, n.view.term = "", 0
-		n.mu.Unlock()
-	}
 }

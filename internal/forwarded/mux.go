@@ -85,6 +85,7 @@ func (m *Mux) fail(err error) {
 		m.err = fmt.Errorf("the connection between the cluster nodes ended: %w", err)
 	}
 	for _, s := range m.streams {
+		s.markSevered()
 		s.end(m.err)
 	}
 	m.work.Signal()

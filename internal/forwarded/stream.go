@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -32,6 +33,7 @@ type Stream struct {
 	m       *Mux   // immutable
 	id      uint64 // immutable
 	writing sync.Mutex
+	severed atomic.Bool
 
 	// Guarded by m.mu.
 	readable, writable          sync.Cond
@@ -206,6 +208,23 @@ func (s *Stream) end(readErr error) {
 	}
 	s.wakeReader()
 	s.writable.Broadcast()
+}
+
+// Severed reports whether the stream has ended because of the nodes, and not because of its client. It
+// is true before a Read or a Write fails for that reason.
+func (s *Stream) Severed() bool { return s.severed.Load() }
+
+// MarkSevered precedes the Close of a stream whose other node is unreachable.
+func (s *Stream) MarkSevered() {
+	s.m.mu.Lock()
+	defer s.m.mu.Unlock()
+	s.markSevered()
+}
+
+func (s *Stream) markSevered() {
+	if s.readErr == nil { // otherwise the client has ended first
+		s.severed.Store(true)
+	}
 }
 
 // CloseWrite ends the data to the peer, after a Write in progress.

@@ -118,12 +118,18 @@ func TestStalledDiskAsRoot(t *testing.T) {
 	defer brokertest.Shell(t, "fsfreeze -u $1 || :; umount -l $1", n.data)
 	h := c.start().record()
 	c.promote(n)
+	c.nodes[1].fillQuorumQueue("prefetched", 20, nil)
 	for round := range 2 { // as leader, then as follower
+		n.prefetchAll("prefetched", 20)
 		brokertest.Shell(t, "fsfreeze -f $1", n.data)
 		h.progress()
 		c.await("the node disconnects its clients", func() bool { return strings.Count(n.output(), "disk does not respond") > round })
 		brokertest.Shell(t, "fsfreeze -u $1", n.data)
 		c.healthy()
 	}
+	if n.ready() || !n.own().DiskUnstable {
+		t.Errorf("after two stalls, the node is ready or stable: %+v", n.own())
+	}
+	expectCounts(t, n.prefetchAll("prefetched", 20), nil, nil)
 	h.verify(n)
 }

@@ -78,6 +78,8 @@ type Node struct {
 	LogDamage string `json:"log_damage,omitempty"`
 	// DiskFull reports that the node cannot store log entries, and waits for free space.
 	DiskFull bool `json:"disk_full"`
+	// DiskUnstable reports that the node's disk has stalled repeatedly, and last within a minute.
+	DiskUnstable bool `json:"disk_unstable,omitempty"`
 	// CommitDelayMillis is how long a recent commit waited for this node. It is 0 while a majority
 	// commits promptly, with or without the node.
 	CommitDelayMillis int64 `json:"commit_delay"`
