@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"path"
 	"slices"
+	"strings"
 
 	"github.com/firemq/firemq/broker/internal/stream"
 	"github.com/firemq/firemq/internal/cluster/replica"
@@ -40,6 +41,12 @@ func (d *Dir) RecordAmended(f replica.File, log *slog.Logger) {
 	log.Error("no node has an intact copy of some records, so they are skipped; check the disks", "file", f.Name, "bytes", f.Lost)
 	damage := journal.Damage{File: f.Name, Reason: fmt.Sprintf("up to %d bytes were damaged on every node", f.Lost)}
 	d.recordLosses([]journal.Damage{damage}, func(*journal.Damage) string { return key }, log)
+}
+
+// RecordRecovery adds the warnings of a cluster's recovery to Losses.
+func (d *Dir) RecordRecovery(warnings []string, log *slog.Logger) {
+	damage := journal.Damage{File: "raft", Reason: "firemq cluster recover reported: " + strings.Join(warnings, "; ")}
+	d.recordLosses([]journal.Damage{damage}, identity, log)
 }
 
 // HasLosses reports whether a cluster has unacknowledged Losses. It works on a follower.

@@ -3,10 +3,13 @@ package main
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 
 	"github.com/spf13/cobra"
 
+	"github.com/firemq/firemq/broker/datadir"
 	"github.com/firemq/firemq/internal/cluster"
+	"github.com/firemq/firemq/internal/vfs"
 )
 
 // onDataDirectory makes c run on the directory that --data names. There is no default, because
@@ -61,7 +64,7 @@ func newClusterRecover(t terminal) *cobra.Command {
 		Long: `Recover converts the data directory of a stopped cluster node into a standalone directory. Use it
 only if a majority of the nodes is permanently lost. Messages that were confirmed without this node
 are missing afterwards. It also serves a cluster of one or two nodes that a damaged Raft log has
-stopped. If it skips any data, it keeps the node's files in the subdirectory raft.
+stopped. After damage, it uses every intact record and keeps the node's files in the subdirectory raft.
 
 Stop all nodes and back up the directory first. Run recover as the user that runs the broker.`,
 		Example: "  firemq cluster recover --data /var/lib/firemq",
@@ -74,6 +77,12 @@ Stop all nodes and back up the directory first. Run recover as the user that run
 		}
 		if err != nil {
 			return err
+		}
+		if len(warnings) > 0 {
+			recovered := &datadir.Dir{FS: vfs.OS{}, Path: dir}
+			recovered.RecordRecovery(warnings, slog.New(slog.NewTextHandler(t.err, nil)))
+			fmt.Fprintf(t.err, "note: \"firemq doctor --data %s\" counts the messages of each queue. "+
+				"The broker reports this damage until you run \"firemq ctl acknowledge-losses\".\n", printable(dir))
 		}
 		fmt.Fprintln(t.err, "warning: confirmed messages may be missing, and acknowledged messages may be delivered again")
 		_, err = fmt.Fprintf(t.out, `%s is now a standalone data directory.

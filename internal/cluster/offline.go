@@ -130,7 +130,7 @@ func standaloneFiles(dir string) ([]string, error) {
 }
 
 // optionalFiles are in the root of a standalone directory, and move with it into and out of a cluster.
-var optionalFiles = []string{"definitions.json", "restored", "bucket.json"}
+var optionalFiles = []string{"definitions.json", "restored", "bucket.json", "losses.json", "losses.seen"}
 
 func removeStandalone(dir string) (err error) {
 	for _, name := range append([]string{"journal", "streams"}, optionalFiles...) {

@@ -28,8 +28,10 @@ type trailingMember struct {
 }
 
 var (
-	filesBeforeCompaction = map[string]string{
-		"journal/1.seg": "<old>", "journal/2.seg": "<recent>", "streams/1-1-0-0-a.seg": "<chunk>", "definitions.json": `"first"`,
+	// filesWithoutRemovals has the segments from before the compaction too.
+	filesWithoutRemovals = map[string]string{
+		"journal/1.seg": "<old>", "journal/2.seg": "<recent><consumed>", "journal/3.seg": "<copy of old><copy of recent>",
+		"streams/1-1-0-0-a.seg": "<chunk>", "streams/1-2-9-0-b.seg": "<next chunk>", "definitions.json": `"second"`,
 	}
 	filesAfterCompaction = map[string]string{
 		"journal/3.seg": "<copy of old><copy of recent>", "streams/1-2-9-0-b.seg": "<next chunk>", "definitions.json": `"second"`,
@@ -99,7 +101,8 @@ func TestIndexOfOffloadedSegmentsSurvivesWithoutTheLog(t *testing.T) {
 		noError(t, store.Apply(m.state.Index+1+uint64(i), op.Encode(nil)))
 	}
 	store.Reset(base)
-	noError(t, store.Bridge(m.state.Index, nil, m.disk.guessName))
+	_, err := store.Bridge(m.state.Index, nil, m.disk.guessName)
+	noError(t, err)
 	head, _ := store.Lookup("streams/offloaded.json")
 	log, _ := store.Lookup("streams/a.offloaded")
 	if head.Size != 2 || log.Size != 9 || m.disk.dataFormat().Format != 11 {
@@ -142,14 +145,42 @@ func (m *trailingMember) recovers(want map[string]string) (dir, warnings string)
 	return dir, strings.Join(lines, "\n")
 }
 
-func TestRecoverKeepsAllBeforeTheDamage(t *testing.T) {
-	for _, powerLoss := range []bool{false, true} {
-		m := newTrailingMember(t, threeNodes...)
-		if powerLoss {
-			m.mem = m.mem.Synced()
-		}
-		m.damage("<consumed>", zeroEntry)
-		m.recovers(filesBeforeCompaction)
+func TestRecoverKeepsEveryIntactRecord(t *testing.T) {
+	for _, c := range []struct {
+		lost      string
+		powerLoss bool
+		file      string // differs from filesWithoutRemovals
+		content   string // "" if it is missing
+		warning   string
+	}{
+		{lost: "<consumed>", file: "journal/2.seg", content: "<recent>"}, // the node has deleted that file
+		{lost: "<consumed>", powerLoss: true, file: "journal/2.seg", content: "<recent>"},
+		{lost: "<copy of old>"},
+		{lost: "<copy of recent>", warning: "supplied 28 further bytes"},
+		{
+			lost: "<copy of recent>", powerLoss: true, warning: "journal/3.seg lacks 16 bytes",
+			file: "journal/3.seg", content: "<copy of old>" + strings.Repeat("\x00", 16),
+		},
+		{lost: ".tmpjournal/3.seg"},
+		{lost: "<next chunk>"},
+		{lost: "<next chunk>", powerLoss: true, file: "streams/1-2-9-0-b.seg"},
+		{lost: `"second"`},
+		{lost: `"second"`, powerLoss: true, file: "definitions.json", content: `"interim"`},
+	} {
+		t.Run(fmt.Sprint(c.lost, " ", c.powerLoss), func(t *testing.T) {
+			m := newTrailingMember(t, threeNodes...)
+			if c.powerLoss {
+				m.mem = m.mem.Synced()
+			}
+			m.damage(c.lost, zeroEntry)
+			want := maps.Clone(filesWithoutRemovals)
+			want[c.file] = c.content
+			maps.DeleteFunc(want, func(_, content string) bool { return content == "" })
+			_, warnings := m.recovers(want)
+			if !strings.Contains(warnings, c.warning) {
+				t.Errorf("warnings: %s", warnings)
+			}
+		})
 	}
 }
 
@@ -269,15 +300,8 @@ func TestSkippedDataSurvivesRecoverAndInit(t *testing.T) {
 		}
 	}
 	m := newTrailingMember(t, "a")
-	m.damage("<consumed>", zeroEntry)
-	check(m, filesBeforeCompaction, replica.NewFile(8, "3.seg").Stored, "<copy of old><copy of recent>")
-
-	m = newTrailingMember(t, "a")
 	m.damage("<copy of recent>", zeroEntry)
-	want := maps.Clone(filesBeforeCompaction)
-	want["journal/2.seg"] += "<consumed>"
-	want["journal/3.seg.tmp"] = "<copy of old>"
-	check(m, want, replica.NewFile(8, "3.seg").Stored, "<copy of old><copy of recent>")
+	check(m, filesWithoutRemovals, replica.NewFile(8, "3.seg").Stored, "<copy of old><copy of recent>")
 
 	m = newTrailingMember(t, threeNodes...)
 	fetched := replica.NewFile(1000, "journal/9.seg")

@@ -97,12 +97,16 @@ func (d *disk) salvage(log *wal.Content, damage error) (warnings []string, err e
 			return nil, err
 		}
 	}
+	warnings = verifyAll(d.store)
 	if damage != nil {
-		warnings = append(warnings, fmt.Sprintf("the changes after the damage are skipped: %v; the last usable entry is %d", damage, reached))
-	} else if exceeds(stored, d.store.Files(), reached) {
+		extended, err := d.extend(readable[len(usable):], reached)
+		cause := fmt.Sprintf("%v; the last usable entry is %d", damage, reached)
+		return slices.Concat([]string{cause}, extended, warnings), err
+	}
+	if exceeds(stored, d.store.Files(), reached) {
 		warnings = append(warnings, "the node was copying newer data from the cluster, and that incomplete copy is skipped")
 	}
-	return append(warnings, verifyAll(d.store)...), nil
+	return warnings, nil
 }
 
 // scanLog returns the readable entries after the durable state, in ascending order. Some may be missing.
@@ -156,7 +160,8 @@ func (d *disk) bridge(readable []wal.Found, older []replica.File, reached uint64
 	warnings = append(warnings, fmt.Sprintf("the Raft log is usable up to entry %d, but the node has deleted files up to entry %d; "+
 		"the result has the files that exist, and older messages may be missing too; check it with firemq doctor --data %s",
 		reached, d.discarded.Load(), d.dir))
-	if err := d.store.Bridge(d.durable.Index, operations(readable), d.guessName); err != nil {
+	missing, err := d.store.Bridge(d.durable.Index, operations(readable), d.guessName)
+	if err != nil {
 		return nil, err
 	}
 	// The lost entries may have had the copies of a removed segment's messages. The segment therefore
@@ -168,7 +173,7 @@ func (d *disk) bridge(readable []wal.Found, older []replica.File, reached uint64
 		}
 	}
 	d.store.Reset(files)
-	return warnings, nil
+	return append(warnings, d.describeMissing(missing)...), nil
 }
 
 // The names in a standalone directory; see spec/storage.md.

@@ -42,13 +42,14 @@ func (s *Store) Stored() (files []File, err error) {
 
 // Bridge continues the files, which are those of the index base, with a log that lacks some entries.
 // The files on disk stand in for those. guess returns the name for a result of Stored, or "" to omit
-// the file. The resulting files have no valid checksums.
-func (s *Store) Bridge(base uint64, entries []Entry, guess func(File) string) error {
+// the file. The resulting files have no valid checksums. missing has, by file ID, the number of bytes
+// that later entries skip and that the disk lacks too.
+func (s *Store) Bridge(base uint64, entries []Entry, guess func(File) string) (missing map[uint64]int64, err error) {
 	stored, err := s.Stored()
 	if err != nil {
-		return err
+		return nil, err
 	}
-	b := bridge{Store: s, onDisk: map[uint64]File{}, writes: map[uint64][]Entry{}}
+	b := bridge{Store: s, onDisk: map[uint64]File{}, writes: map[uint64][]Entry{}, missing: map[uint64]int64{}}
 	byIndex := map[uint64]Entry{}
 	for _, e := range entries {
 		byIndex[e.Index] = e
@@ -73,16 +74,17 @@ func (s *Store) Bridge(base uint64, entries []Entry, guess func(File) string) er
 	}
 	for _, f := range s.Files() {
 		if err := b.complete(f, base); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return nil
+	return b.missing, nil
 }
 
 type bridge struct {
 	*Store
-	onDisk map[uint64]File
-	writes map[uint64][]Entry // by file; only those of the remaining files are executed
+	missing map[uint64]int64
+	onDisk  map[uint64]File
+	writes  map[uint64][]Entry // by file; only those of the remaining files are executed
 }
 
 // rename lists f under a guessed name, unless a newer file has that name.
@@ -122,11 +124,14 @@ func (b *bridge) complete(f File, base uint64) error {
 		b.replace(f.Name, nil)
 		return nil
 	}
+	end := copied.Size
 	for _, e := range b.writes[f.ID] {
 		op, _ := decodeWrite(e.Index, e.Data)
 		if e.Suspect && op.Offset+int64(len(op.Data)) <= copied.Size {
 			continue
 		}
+		b.missing[f.ID] += max(op.Offset-end, 0)
+		end = max(end, op.Offset+int64(len(op.Data)))
 		prefix := f
 		prefix.Size = op.Offset
 		if err := b.write(prefix, op.Data); err != nil {
