@@ -96,6 +96,10 @@ func TestAnswersWaitForTheDisk(t *testing.T) {
 			"delete x":    func() *Error { return c.DeleteExchange("x", false) },
 			"transient":   func() *Error { _, e := c.DeclareQueue(&QueueDeclare{Name: "t"}); return e },
 			"transient x": func() *Error { return c.DeclareExchange(&ExchangeDeclare{Name: "tx", Type: "fanout"}) },
+			"temporary x": func() *Error {
+				return c.DeclareExchange(&ExchangeDeclare{Name: "ax", Type: "fanout", AutoDelete: true})
+			},
+			"temporary b": func() *Error { return c.BindQueue("q", "ax", "", nil) },
 			"transient b": func() *Error { return c.BindQueue("t", "tx", "", nil) },
 			"exclusive": func() *Error {
 				_, e := c.DeclareQueue(&QueueDeclare{Name: "e", Durable: true, Exclusive: true})
@@ -108,7 +112,8 @@ func TestAnswersWaitForTheDisk(t *testing.T) {
 		}{
 			{"queue", true}, {"exchange", true}, {"bind", true}, {"bind x", true},
 			{"queue", false}, {"exchange", false}, {"bind", false}, {"passive", false}, {"passive x", false},
-			{"transient", false}, {"transient x", false}, {"transient b", false}, {"exclusive", false},
+			{"transient", false}, {"transient x", true}, {"transient x", false}, {"transient b", false}, {"exclusive", false},
+			{"temporary x", false}, {"temporary b", true},
 			{"unbind", true}, {"unbind", false}, {"unbind x", true}, {"delete", true}, {"delete", false}, {"delete x", true}, {"delete x", false},
 		} {
 			d.hold()

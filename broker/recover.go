@@ -43,6 +43,7 @@ func (b *Broker) recover(start *Snapshot) (Recovery, error) {
 	if err != nil {
 		return Recovery{}, err
 	}
+	r.pruneExchanges()
 	b.topo.adoptSuperStreams()
 	if !b.store.Durable() {
 		return Recovery{}, nil
@@ -101,6 +102,15 @@ func (r *recovery) restore(s *Snapshot) error {
 		x.Durable = true
 		apply(change{Op: catalog.OpDeclareExchange, VHost: x.VHost, Exchange: &x.Exchange})
 	}
+	for _, x := range s.NonDurableExchanges {
+		err := r.apply(&change{Op: catalog.OpDeclareExchange, VHost: x.VHost, Exchange: &x.Exchange})
+		if err != nil { // such as a plugin's type in an export, with which earlier releases start
+			r.b.log.Warn("skipping a non-durable exchange of the definitions", "exchange", x.Name, "error", err)
+		}
+	}
+	for _, x := range s.BoundExchanges {
+		t.markBound(x[0], x[1])
+	}
 	for _, d := range s.Topics {
 		if v := t.vhosts[d.VHost]; v != nil {
 			apply(*extension(v.topics.Append(&d)))
@@ -144,6 +154,11 @@ func (r *recovery) Topology(pos store.Position, payload []byte) error {
 	case c.Op == catalog.OpDeclareQueue:
 		r.implyVHost(c.VHost)
 		err = r.queue(c.Queue)
+	case c.Op == catalog.OpDeclareExchange && c.WasBound:
+		r.b.topo.markBound(c.VHost, c.Exchange.Name)
+	case c.Op == catalog.OpDeclareExchange:
+		r.dropNonDurable(c.VHost, c.Exchange.Name)
+		err = r.apply(c)
 	case c.Op == catalog.OpBind:
 		err = r.bind(*c.Binding)
 	default:
@@ -185,6 +200,39 @@ func (r *recovery) apply(c *change) error {
 		}
 	}
 	return nil
+}
+
+// dropNonDurable deletes an exchange if it is not durable. Earlier releases and
+// Rules.TransientExchanges do that without a record, so a later declaration of the name implies it.
+func (r *recovery) dropNonDurable(vhost, name string) {
+	v := r.b.topo.vhosts[vhost]
+	if v == nil {
+		return
+	}
+	if x := v.exchanges[name]; x != nil && !x.Durable {
+		_ = r.apply(&change{Op: catalog.OpDeleteExchange, VHost: vhost, Name: name}) // the vhost exists
+	}
+}
+
+// pruneExchanges applies Rules.TransientExchanges to the exchanges of a run without it. It also
+// vacates auto-delete exchanges, which may have lost their last binding with a non-durable queue.
+func (r *recovery) pruneExchanges() {
+	t := &r.b.topo
+	dropped := 0
+	for _, v := range t.vhosts {
+		for name, x := range v.exchanges {
+			if !x.stored {
+				r.dropNonDurable(v.name, name)
+				dropped++
+			} else if x.wasBound {
+				t.vacateExchange(v, name, r.b.mono())
+			}
+		}
+	}
+	if dropped > 0 {
+		r.b.log.Warn("non-durable exchanges deleted, because compat.transient_exchanges is set", "exchanges", dropped)
+		r.b.opt.OnChange()
+	}
 }
 
 // newQueue validates a definition and returns a queue that is not in the topology yet.

@@ -16,6 +16,7 @@ import (
 	"github.com/firemq/firemq/broker/internal/topics"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/route"
 )
 
@@ -128,6 +129,10 @@ func (t *topology) followUp(c *change) {
 		}
 		return
 	}
+	if c.Op == catalog.OpBind && t.markBound(c.VHost, c.Binding.Source) {
+		x := v.exchanges[c.Binding.Source]
+		t.log(&change{Op: catalog.OpDeclareExchange, VHost: c.VHost, Exchange: &x.Exchange, WasBound: true})
+	}
 	t.notifyFederation(c)
 	if v != nil {
 		v.acls.followUp(c)
@@ -212,13 +217,15 @@ func (t *topology) apply(c *change) (err error) {
 		// The caller applies it after unlocking, because that can take long and dead-letter.
 		c.Local.changed = v.policies.Apply(c.Policy)
 	case catalog.OpDeclareExchange:
-		if c.Local.changed, c.Local.transient = v.exchanges[c.Exchange.Name] == nil, !c.Exchange.Durable; c.Local.changed {
+		c.Local.changed = v.exchanges[c.Exchange.Name] == nil
+		if c.Local.changed {
 			err = t.addExchange(v, *c.Exchange)
 		}
+		c.Local.transient = err == nil && !v.exchanges[c.Exchange.Name].stored
 	case catalog.OpDeleteExchange:
 		x := v.exchanges[c.Name]
 		if c.Local.changed = x != nil; c.Local.changed {
-			c.Local.transient = !x.Durable
+			c.Local.transient = !x.stored
 			t.unbind(v, c, t.removeExchange(v, x))
 		}
 	case catalog.OpDeclareQueue:
@@ -311,6 +318,7 @@ func (t *topology) addExchange(v *VHost, declared Exchange) error {
 	}
 	alternate, _ := x.Args.Get("alternate-exchange")
 	x.kind, x.alternate, x.stats, x.kept = kind, alternate.Str, new(ExchangeStats), int64(x.Args.Memory())
+	x.stored = x.Durable || t.storesNonDurable(kind)
 	v.exchanges[x.Name] = x
 	t.b.activity.exchanges.Add(x.stats)
 	t.exchanges++
@@ -323,6 +331,26 @@ func (t *topology) addExchange(v *VHost, declared Exchange) error {
 	}
 	t.governExchange(v, x)
 	return nil
+}
+
+// storesNonDurable reports whether a new non-durable exchange survives a restart. Earlier releases
+// tolerate its records, unless they do not know its type.
+func (t *topology) storesNonDurable(kind route.Kind) bool {
+	if t.b.opt.Rules.TransientExchanges {
+		return false
+	}
+	return t.recovering() || t.b.requireFormat(exchangeFormat(kind)) == nil
+}
+
+// exchangeFormat returns the first data format that has a kind of exchange, or 0 if all have it.
+func exchangeFormat(kind route.Kind) int {
+	switch kind {
+	case route.JMSTopic, route.FederationUpstream:
+		return dataformat.Federation
+	case route.ModulusHash:
+		return dataformat.RabbitMQ43
+	}
+	return 0
 }
 
 // governExchange applies the vhost's policies to x.
@@ -426,14 +454,14 @@ func (t *topology) queueByID(id uint64) *Queue {
 	return q
 }
 
-// endsOf reports whether a binding's source and destination both exist, and are both durable.
+// endsOf reports whether a binding's source and destination both exist, and survive a restart.
 func (v *VHost) endsOf(r *route.Binding) (exist, durable bool) {
 	switch source, x, q := v.exchanges[r.Source], v.exchanges[r.Dest], v.queues[r.Dest]; {
 	case source == nil:
 		return false, false
 	case r.ToExchange:
-		return x != nil, x != nil && source.Durable && x.Durable
+		return x != nil, x != nil && source.stored && x.stored
 	default:
-		return q != nil, q != nil && source.Durable && q.durable
+		return q != nil, q != nil && source.stored && q.durable
 	}
 }

@@ -13,7 +13,7 @@ import (
 // An auto-delete queue or exchange is "vacant" when a connection in handover was its last user. It is
 // deleted after vacancyMillis unless it is in use again. Vacancies are not stored: a leader passes
 // them to its successor with HandoverState and RestoreHandoverState. After a crash the durable
-// objects stay.
+// queues stay, and the exchanges that have had a binding become vacant.
 const vacancyMillis = 30_000
 
 type vacantExchange struct {
@@ -36,6 +36,22 @@ func (t *topology) vacateExchange(v *VHost, name string, now int64) {
 		t.b.timers.vacantExchanges[vacantExchange{v, x}] = now + vacancyMillis
 		t.b.timers.setEarlier(timerKey{kind: exchangeVacancy}, now+vacancyMillis)
 	}
+}
+
+// markBound notes that an auto-delete exchange has had a binding, and reports whether that is new.
+// The mark is stored even if the binding is not. Recovery could otherwise not tell an exchange that
+// has lost its last binding from one that awaits its first.
+func (t *topology) markBound(vhost, name string) bool {
+	v := t.vhosts[vhost]
+	if v == nil || t.b.opt.Rules.TransientExchanges {
+		return false
+	}
+	x := v.exchanges[name]
+	if x == nil || !x.AutoDelete || !x.stored || x.wasBound {
+		return false
+	}
+	x.wasBound = true
+	return true
 }
 
 // unused reports whether the exchange still exists and has no bindings.
@@ -65,8 +81,8 @@ type vacancy struct {
 }
 
 // HandoverState describes the vacant queues and exchanges, or returns nil if there are none.
-// It includes the bindings of the queues and their source exchanges, because a restart loses the
-// non-durable ones. The connections must have ended.
+// It includes the queues' bindings with a non-durable end. It also has their source exchanges, for
+// a successor with an earlier release or Rules.TransientExchanges. The connections must have ended.
 func (b *Broker) HandoverState() []byte {
 	b.topo.RLock()
 	defer b.topo.RUnlock()
@@ -88,8 +104,8 @@ func (b *Broker) HandoverState() []byte {
 			}
 			add(change{Op: catalog.OpDeclareQueue, VHost: v.name, Queue: q.definition()}, true)
 			b.routes.BindingsTo(v.name, false, q.name, func(r route.Binding) bool {
-				if exist, durable := v.endsOf(&r); exist && !durable {
-					add(change{Op: catalog.OpDeclareExchange, VHost: v.name, Exchange: &v.exchanges[r.Source].Exchange}, false)
+				if x := v.exchanges[r.Source]; x != nil && !(x.Durable && q.durable) {
+					add(change{Op: catalog.OpDeclareExchange, VHost: v.name, Exchange: &x.Exchange}, false)
 					add(change{Op: catalog.OpBind, VHost: v.name, Binding: &r}, false)
 				}
 				return true
@@ -132,7 +148,7 @@ func (b *Broker) RestoreHandoverState(state []byte) error {
 	return errors.Join(errs...)
 }
 
-// restoreVacancy creates only transient objects. The journal alone decides which durable ones exist.
+// restoreVacancy creates only non-durable objects. The journal decides which durable ones exist.
 func (t *topology) restoreVacancy(c *change, vacant bool) error {
 	v, now := t.vhosts[c.VHost], t.b.mono()
 	if v == nil {

@@ -88,6 +88,7 @@ type own struct {
 	Directory   string       `json:"directory,omitempty"`
 	Checksum    string       `json:"checksum,omitempty"`
 	Reviewed    []auth.Grant `json:"reviewed_permissions,omitempty"`
+	Bound       [][2]string  `json:"bound_exchanges,omitempty"`
 	// Args holds the arguments of exchanges, queues and bindings as field tables, in
 	// their order here: JSON alone loses the types of numbers.
 	ExchangeArgs, QueueArgs, BindingArgs [][]byte
@@ -105,7 +106,11 @@ type queueID struct {
 // Encode writes s to w, an object at a time: there may be many, and what they are encoded with takes memory.
 func Encode(w io.Writer, s *broker.Snapshot) error {
 	slices.Sort(s.VHosts)
-	slices.SortFunc(s.Exchanges, func(a, b broker.ExchangeDef) int {
+	exchanges := slices.Concat(s.Exchanges, s.NonDurableExchanges)
+	for i := range exchanges {
+		exchanges[i].Durable = i < len(s.Exchanges)
+	}
+	slices.SortFunc(exchanges, func(a, b broker.ExchangeDef) int {
 		return compare(a.VHost, b.VHost, a.Name, b.Name)
 	})
 	slices.SortFunc(s.Queues, func(a, b broker.QueueDef) int { return compare(a.VHost, b.VHost, a.Name, b.Name) })
@@ -129,10 +134,8 @@ func Encode(w io.Writer, s *broker.Snapshot) error {
 	listOf(d, "queues", s.Queues, func(q *broker.QueueDef) queue {
 		return queue{q.Name, q.VHost, true, q.AutoDelete, arguments(q.Args)}
 	})
-	listOf(d, "exchanges", s.Exchanges, func(x *broker.ExchangeDef) api.ExchangeDefinition {
-		stored := exchangeOf(x.VHost, x.Exchange)
-		stored.Durable = true
-		return stored
+	listOf(d, "exchanges", exchanges, func(x *broker.ExchangeDef) api.ExchangeDefinition {
+		return exchangeOf(x.VHost, x.Exchange)
 	})
 	listOf(d, "bindings", s.Bindings, bindingOf)
 	if len(s.Topics) > 0 {
@@ -157,7 +160,11 @@ func Encode(w io.Writer, s *broker.Snapshot) error {
 	if len(s.Users.Reviewed) > 0 {
 		listOf(d, "reviewed_permissions", s.Users.Reviewed, as)
 	}
-	listOf(d, "ExchangeArgs", s.Exchanges, func(x *broker.ExchangeDef) []byte { return encoded(x.Args) })
+	if len(s.BoundExchanges) > 0 {
+		slices.SortFunc(s.BoundExchanges, func(a, b [2]string) int { return slices.Compare(a[:], b[:]) })
+		listOf(d, "bound_exchanges", s.BoundExchanges, as)
+	}
+	listOf(d, "ExchangeArgs", exchanges, func(x *broker.ExchangeDef) []byte { return encoded(x.Args) })
 	listOf(d, "QueueArgs", s.Queues, func(q *broker.QueueDef) []byte { return encoded(q.Args) })
 	listOf(d, "BindingArgs", s.Bindings, func(r *route.Binding) []byte { return encoded(r.Args) })
 	d.end()
@@ -216,6 +223,7 @@ func Decode(p []byte) (broker.Snapshot, error) {
 	exchangeArgs, bindingArgs := typedArguments{encoded: o.ExchangeArgs}, typedArguments{encoded: o.BindingArgs}
 	f.users(&s.Users)
 	s.Users.Reviewed = o.Reviewed
+	s.BoundExchanges = o.Bound
 	for _, v := range f.VHosts {
 		s.VHosts = append(s.VHosts, v.Name)
 		if m := v.meta(); !m.Empty() {
@@ -233,9 +241,12 @@ func Decode(p []byte) (broker.Snapshot, error) {
 		if err != nil {
 			return s, fmt.Errorf("exchange '%s' in vhost '%s': arguments: %w", x.Name, x.VHost, err)
 		}
+		stored := broker.ExchangeDef{VHost: x.VHost, Exchange: broker.Exchange{
+			Name: x.Name, Type: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal, Args: args}}
 		if x.Durable {
-			s.Exchanges = append(s.Exchanges, broker.ExchangeDef{VHost: x.VHost, Exchange: broker.Exchange{
-				Name: x.Name, Type: x.Type, Durable: true, AutoDelete: x.AutoDelete, Internal: x.Internal, Args: args}})
+			s.Exchanges = append(s.Exchanges, stored)
+		} else {
+			s.NonDurableExchanges = append(s.NonDurableExchanges, stored)
 		}
 	}
 	if err := f.queues(&s, o); err != nil {

@@ -30,6 +30,9 @@ func sample() broker.Snapshot {
 		},
 		Exchanges: []broker.ExchangeDef{{VHost: "/", Exchange: broker.Exchange{
 			Name: "x", Type: "topic", Durable: true, Internal: true, Args: table.Table{{Name: "alternate-exchange", Value: table.StringValue("ae")}}}}},
+		BoundExchanges: [][2]string{{"/", "a"}},
+		NonDurableExchanges: []broker.ExchangeDef{{VHost: "/", Exchange: broker.Exchange{
+			Name: "a", Type: "fanout", AutoDelete: true, Args: table.Table{{Name: "when", Value: table.TimeValue(7)}}}}},
 		Queues: []broker.QueueDef{{VHost: "dev", Name: "q", ID: 8, AutoDelete: true,
 			Args: table.Table{{Name: "x-max-priority", Value: table.Int32Value(5)}, {Name: "when", Value: table.TimeValue(7)}}}},
 		Bindings: []route.Binding{

@@ -62,6 +62,10 @@ type Change[L any] struct {
 	Paused    bool       `json:"paused,omitempty"`
 	ACLs      []*acl.ACL `json:"acls,omitempty"`
 
+	// WasBound makes an OpDeclareExchange the record of an auto-delete exchange's first binding.
+	// Earlier releases take it for a repeated declaration.
+	WasBound bool `json:"was_bound,omitempty"`
+
 	Topic *topics.Def `json:"topic,omitempty"` // with the partitions to add
 	Index int         `json:"index,omitempty"` // of the first added partition
 

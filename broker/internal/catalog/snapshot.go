@@ -36,6 +36,11 @@ type Snapshot struct {
 	Topics      []topics.Def
 	ACLs        map[string][]*acl.ACL // by vhost
 
+	// NonDurableExchanges are separate, because all of Exchanges are durable whatever their flag says.
+	NonDurableExchanges []ExchangeDef
+	// BoundExchanges has the vhost and name of each auto-delete exchange that has had a binding.
+	BoundExchanges [][2]string
+
 	// Warnings describe the unsupported contents of a document. Recovery logs them.
 	Warnings []string
 }
@@ -62,7 +67,7 @@ func ForView(x Exchange, routesWhenDue bool) Exchange {
 // RoutesWhenDue reports whether the exchange of a view holds delayed messages.
 func RoutesWhenDue(x *Exchange) bool { return x.routesWhenDue }
 
-// ExchangeDef is a durable exchange.
+// ExchangeDef is a stored exchange.
 type ExchangeDef struct {
 	VHost string
 	Exchange
