@@ -21,6 +21,11 @@ var ruleSettings = []Setting{
 		Help:  "let clients declare an existing quorum queue as a classic queue",
 		apply: field(func(c *Config) *bool { return &c.Options.Rules.RelaxedRedeclare }, parseBool),
 	},
+	{
+		Flag: "transient-exchanges", Section: "compat", Key: "transient_exchanges", Default: "false", kind: boolean,
+		Help:  "delete non-durable exchanges and their bindings at a restart or a leader change",
+		apply: field(func(c *Config) *bool { return &c.Options.Rules.TransientExchanges }, parseBool),
+	},
 	countLimit("vhosts", "vhosts", func(c *Config) *int { return &c.Options.Rules.MaxVHosts }),
 	countLimit("queues", "queues in all vhosts", func(c *Config) *int { return &c.Options.Rules.MaxQueues }),
 	countLimit("exchanges", "exchanges in all vhosts", func(c *Config) *int { return &c.Options.Rules.MaxExchanges }),
