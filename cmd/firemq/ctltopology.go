@@ -97,7 +97,7 @@ func (x *ctl) topologyVerbs() []*cobra.Command {
 		body := map[string]any{"type": a[1], "durable": !transient, "auto_delete": autoDelete, "internal": internal, "arguments": m}
 		return x.change("PUT", api.Path("exchanges", x.vhost, a[0]), body, "exchange %s declared", printable(a[0]))
 	}))
-	declareExchange.Flags().BoolVar(&transient, "transient", false, "declare as non-durable, so that a restart deletes it")
+	declareExchange.Flags().BoolVar(&transient, "transient", false, "declare as non-durable")
 	declareExchange.Flags().BoolVar(&autoDelete, "auto-delete", false, "delete the exchange when its last binding is removed")
 	declareExchange.Flags().BoolVar(&internal, "internal", false, "accept messages only from other exchanges")
 

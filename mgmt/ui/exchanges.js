@@ -11,7 +11,7 @@ import { previewDialog } from "./preview.js";
 const TYPES = ["direct", "fanout", "topic", "headers", "x-consistent-hash", "x-modulus-hash", "x-random", "x-local-random", "x-jms-topic", "x-message-deduplication", "x-delayed-message"];
 
 const features = (x) => [
-  x.durable && badge("D", "Durable: survives a restart"),
+  x.durable && badge("D", "Declared as durable"),
   x.auto_delete && badge("AD", "Auto-delete: deleted when its last binding is removed"),
   x.internal && badge("I", "Internal: clients can't publish to it"),
   x.arguments?.["alternate-exchange"] && badge("AE", `Alternate exchange: ${x.arguments["alternate-exchange"]}`),

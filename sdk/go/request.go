@@ -25,7 +25,7 @@ func Temporary() QueueOptions {
 
 // ExchangeOptions are the properties of an exchange; the zero value is a durable one.
 type ExchangeOptions struct {
-	Transient  bool // does not survive a broker restart
+	Transient  bool // declared as non-durable; the broker keeps it by default
 	AutoDelete bool // deleted with its last binding
 	Internal   bool // cannot be published to directly
 	Passive    bool // only check that it exists

@@ -318,7 +318,7 @@ typedef struct firemq_queue {
 
 typedef struct firemq_exchange_options {
   struct firemq_table args;
-  // Does not survive a broker restart.
+  // Declared as non-durable. The broker keeps it by default.
   bool transient;
   // Deleted with its last binding.
   bool auto_delete;

@@ -27,7 +27,7 @@ pub struct firemq_queue_options {
 #[derive(Clone, Copy)]
 pub struct firemq_exchange_options {
     pub args: firemq_table,
-    /// Does not survive a broker restart.
+    /// Declared as non-durable. The broker keeps it by default.
     pub transient: bool,
     /// Deleted with its last binding.
     pub auto_delete: bool,

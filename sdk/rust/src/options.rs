@@ -358,7 +358,7 @@ impl QueueOptions {
 /// What an exchange is.
 #[derive(Clone, Debug)]
 pub struct ExchangeOptions {
-    /// Survives a broker restart; the default.
+    /// Declared as durable; the default. The broker normally keeps either kind over a restart.
     pub durable: bool,
     /// Deleted with its last binding.
     pub auto_delete: bool,

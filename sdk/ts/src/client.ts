@@ -58,7 +58,7 @@ interface Call {
 }
 
 export interface ExchangeOptions extends Call {
-  /** Whether it survives a restart of the broker. Default: true. */
+  /** Whether it is declared as durable. The broker keeps either kind by default. Default: true. */
   durable?: boolean | undefined;
   /** Deletes it with its last binding. */
   autoDelete?: boolean | undefined;
