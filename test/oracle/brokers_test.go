@@ -76,14 +76,9 @@ func startRabbit(environment string) (r *rabbit, skip string, err error) {
 	if err != nil {
 		return nil, "", err
 	}
-	// One scheduler without busy waiting: several of them stall each other on a loaded machine.
-	const erlangFlags = "+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none"
-	node, err := brokertest.LaunchRabbitMQ(dir, brokertest.RabbitMQOptions{
-		Listeners: []string{"http"},
-		Plugins:   "rabbitmq_consistent_hash_exchange,rabbitmq_random_exchange,rabbitmq_federation,rabbitmq_federation_management",
-		Advanced:  "[{rabbit, [" + strings.TrimSuffix(rabbitSettings+seriesSettings()+environment, ",") + "]}].",
-		Env:       []string{"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=" + erlangFlags, "RABBITMQ_CTL_ERL_ARGS=" + erlangFlags},
-	})
+	options := rabbitOptions(environment)
+	options.Plugins = "rabbitmq_consistent_hash_exchange,rabbitmq_random_exchange,rabbitmq_federation,rabbitmq_federation_management"
+	node, err := brokertest.LaunchRabbitMQ(dir, options)
 	if err != nil {
 		return nil, "", errors.Join(err, os.RemoveAll(dir))
 	}
@@ -94,9 +89,21 @@ func startRabbit(environment string) (r *rabbit, skip string, err error) {
 	return r, "", nil
 }
 
+func rabbitOptions(environment string) brokertest.RabbitMQOptions {
+	// One scheduler without busy waiting: several of them stall each other on a loaded machine.
+	const erlangFlags = "+S 1:1 +sbwt none +sbwtdcpu none +sbwtdio none"
+	return brokertest.RabbitMQOptions{
+		Listeners: []string{"http"},
+		Advanced:  "[{rabbit, [" + strings.TrimSuffix(rabbitSettings+seriesSettings()+environment, ",") + "]}].",
+		Env:       []string{"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=" + erlangFlags, "RABBITMQ_CTL_ERL_ARGS=" + erlangFlags},
+	}
+}
+
 // prepare makes the workers' vhosts.
-func (r *rabbit) prepare() error {
-	for w := range 2 * workers {
+func (r *rabbit) prepare() error { return r.addVHosts(2 * workers) }
+
+func (r *rabbit) addVHosts(count int) error {
+	for w := range count {
 		if err := r.call("PUT", "/api/vhosts/"+vhost(w), nil); err != nil {
 			return err
 		}

@@ -63,15 +63,8 @@ func TestCases(t *testing.T) {
 		mu.Lock()
 		found[sc.name] = diff
 		mu.Unlock()
-		switch {
-		case *rewriteFlag:
-		case d == nil && len(diff) > 0:
-			t.Errorf("the brokers differ (-RabbitMQ +FireMQ):\n%s\nof\n%s", strings.Join(diff, "\n"), strings.Join(r.rabbit, "\n"))
-		case d != nil && len(diff) == 0:
-			t.Error("the brokers agree: remove the case from differences.txt")
-		case d != nil && !slices.Equal(d.diff, diff):
-			t.Errorf("the brokers differ otherwise than listed (-RabbitMQ +FireMQ):\n%s\nlisted\n%s",
-				strings.Join(diff, "\n"), strings.Join(d.diff, "\n"))
+		if !*rewriteFlag {
+			r.expect(t, d)
 		}
 	}
 	// Many cases wait for a broker's clock, so that more of them run at a time than t.Parallel would let.
@@ -115,5 +108,20 @@ func TestCases(t *testing.T) {
 	}
 	if err := saveDifferences(kept, inheritedDifferences(t)); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// expect fails unless the brokers differ exactly as listed. d is nil if they must agree.
+func (r *result) expect(t *testing.T, d *difference) {
+	t.Helper()
+	diff := r.diff()
+	switch {
+	case d == nil && len(diff) > 0:
+		t.Errorf("the brokers differ (-RabbitMQ +FireMQ):\n%s\nof\n%s", strings.Join(diff, "\n"), strings.Join(r.rabbit, "\n"))
+	case d != nil && len(diff) == 0:
+		t.Error("the brokers agree: remove the case from differences.txt")
+	case d != nil && !slices.Equal(d.diff, diff):
+		t.Errorf("the brokers differ otherwise than listed (-RabbitMQ +FireMQ):\n%s\nlisted\n%s",
+			strings.Join(diff, "\n"), strings.Join(d.diff, "\n"))
 	}
 }

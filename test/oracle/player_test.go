@@ -228,7 +228,8 @@ func (p *player) normal(line string) string {
 		}
 		line = strings.ReplaceAll(line, name, kind+".#"+strconv.Itoa(i+1))
 	}
-	line = strings.Replace(line, "accept_consumer_cancel_ok=t1 ", "", 1) // RabbitMQ 4.3.6 does not advertise it yet
+	line = strings.Replace(line, "accept_consumer_cancel_ok=t1 ", "", 1)      // RabbitMQ 4.3.6 does not advertise it yet
+	line = strings.Replace(line, "'cluster leader changed'", "'shutdown'", 1) // see testdata/rolling
 	line = deathTime.ReplaceAllString(line, "time=T?")
 	if strings.Contains(line, " routing_keys=A[") { // a copy of the firehose
 		line = tracedBy.ReplaceAllString(line, `$1=S"?"`)
@@ -279,6 +280,8 @@ func (p *player) play(s *step) error {
 		return nil
 	case "restart":
 		return p.reconnect()
+	case "topology":
+		return p.noteTopology()
 	case "user":
 		f, _ := fields(s.arg)
 		name := f["name"]

@@ -1,6 +1,7 @@
 package oracle
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -41,8 +42,7 @@ func restartBatches(scripts []*script) (batches [][]*script) {
 // through the HTTP API with the same requests as RabbitMQ.
 type fireProcess struct{ rabbit }
 
-// playBatch plays the scripts of one batch. It restarts both brokers whenever every unfinished
-// script has reached a restart step.
+// playBatch plays the scripts of one batch on r and on a new FireMQ process.
 func playBatch(t *testing.T, r *rabbit, batch []*script, play func(*testing.T, *script, side, int)) {
 	if r.node == nil {
 		t.Log("skipping restart scripts: cannot restart a node given with -rabbit")
@@ -53,6 +53,23 @@ func playBatch(t *testing.T, r *rabbit, batch []*script, play func(*testing.T, *
 	if err := f.prepare(); err != nil {
 		t.Fatal(err)
 	}
+	restart := func(mode string) {
+		if mode == "kill" {
+			broker.Kill()
+			r.node.Kill()
+		} else {
+			broker.Stop(t)
+			must.Succeed(t, r.node.Stop())
+		}
+		must.Succeed(t, r.node.Start())
+		broker.Start(t)
+	}
+	shareRestarts(t, batch, restart, func(t *testing.T, sc *script, worker int) { play(t, sc, f, worker) })
+}
+
+// shareRestarts plays scripts concurrently. It calls restart whenever every unfinished script has
+// reached a restart step.
+func shareRestarts(t *testing.T, batch []*script, restart func(mode string), play func(*testing.T, *script, int)) {
 	type arrival struct {
 		mode   string // "" when the script has finished
 		resume chan struct{}
@@ -71,7 +88,7 @@ func playBatch(t *testing.T, r *rabbit, batch []*script, play func(*testing.T, *
 			}
 		}
 		wg.Go(func() {
-			t.Run(sc.name, func(t *testing.T) { play(t, sc, f, worker) })
+			t.Run(sc.name, func(t *testing.T) { play(t, sc, worker) })
 			arrivals <- arrival{}
 		})
 	}
@@ -85,15 +102,7 @@ func playBatch(t *testing.T, r *rabbit, batch []*script, play func(*testing.T, *
 		if running = len(waiting); running == 0 {
 			return
 		}
-		if waiting[0].mode == "kill" {
-			broker.Kill()
-			r.node.Kill()
-		} else {
-			broker.Stop(t)
-			must.Succeed(t, r.node.Stop())
-		}
-		must.Succeed(t, r.node.Start())
-		broker.Start(t)
+		restart(waiting[0].mode)
 		for _, a := range waiting {
 			close(a.resume)
 		}
@@ -113,4 +122,36 @@ func (p *player) reconnect() error {
 		p.canary.conns["y"].nc.Close()
 	}
 	return p.keepCanary()
+}
+
+// noteTopology records the script's exchanges and their bindings, as the HTTP API lists them.
+func (p *player) noteTopology() error {
+	api := brokertest.NewAPI("http://" + p.side.api())
+	own := p.script.names(declaresExchange)
+	var lines []string
+	for kind, columns := range map[string][]string{
+		"exchanges": {"name", "type", "durable", "auto_delete", "internal", "arguments"},
+		"bindings":  {"source", "destination_type", "destination", "routing_key", "arguments"},
+	} {
+		var list []map[string]any
+		err := api.TryGet("/api/"+kind+"/"+p.vhost+"?disable_stats=true", &list)
+		if err != nil {
+			return err
+		}
+		for _, object := range list {
+			if !slices.Contains(own, fmt.Sprint(object[columns[0]])) {
+				continue
+			}
+			line := kind + ":"
+			for _, column := range columns {
+				line += fmt.Sprintf(" %s=%v", column, object[column])
+			}
+			lines = append(lines, madeUp.ReplaceAllString(line, "amq.gen"))
+		}
+	}
+	slices.Sort(lines)
+	for _, line := range lines {
+		p.note("a", 0, "%s", line)
+	}
+	return nil
 }

@@ -53,6 +53,7 @@ import (
 //	trace on                                             the vhost is traced, until "trace off" or the end
 //	alarm memory disk                                    the broker is low on both, one or, with "off", none: for cases that are alone
 //	restart clean                                        restarts the broker with SIGTERM, or with SIGKILL for "restart kill"
+//	topology                                             lists the script's exchanges and their bindings
 type script struct {
 	name  string
 	steps []step
@@ -60,7 +61,7 @@ type script struct {
 	// random: made up, so that errors are part of it. Closed connections are opened again.
 	random bool
 
-	// awaitRestart blocks until both brokers have restarted. playBatch sets it.
+	// awaitRestart blocks until both brokers have restarted. shareRestarts sets it.
 	awaitRestart func(mode string)
 }
 
@@ -105,6 +106,9 @@ func parseStep(line string) (s step, err error) {
 		if s.op, s.arg = word, rest; rest != "clean" && rest != "kill" {
 			return s, fmt.Errorf("restart mode must be clean or kill: %q", line)
 		}
+		return s, nil
+	case "topology":
+		s.op = word
 		return s, nil
 	case "alarm":
 		s.op, s.arg = word, rest
@@ -360,7 +364,7 @@ func TestScripts(t *testing.T) {
 		all = append(all, scripts...)
 	}
 	for seed := range uint64(200) {
-		all = append(all, generate(seed+1))
+		all = append(all, generate(seed+1), generateRestarts(seed+1, "kill", "clean"))
 	}
 	for _, sc := range all {
 		for _, s := range sc.steps {

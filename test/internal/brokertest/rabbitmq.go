@@ -66,6 +66,9 @@ type RabbitMQOptions struct {
 	Conf      string   // further lines of rabbitmq.conf
 	Advanced  string   // advanced.config
 	Env       []string // further variables, as NAME=value
+	// Join has all members of a running cluster for the node to join. The node uses the epmd and the
+	// cookie of the first.
+	Join []*RabbitMQ
 }
 
 // RabbitMQ is a node on the loopback address that keeps its ports and data through restarts.
@@ -99,7 +102,9 @@ func LaunchRabbitMQ(dir string, o RabbitMQOptions) (*RabbitMQ, error) {
 	}
 	// epmd runs first and in the foreground. The node would otherwise start one that outlives it.
 	var err error
-	r.epmd, err = spawn(r.command(filepath.Join(RabbitMQDir(), "bin", "epmd")))
+	if len(o.Join) == 0 {
+		r.epmd, err = spawn(r.command(filepath.Join(RabbitMQDir(), "bin", "epmd")))
+	}
 	if err == nil {
 		err = r.Start()
 	}
@@ -120,6 +125,14 @@ func (r *RabbitMQ) configure(o RabbitMQOptions) error {
 		r.addresses[name] = address
 	}
 	conf := []string{"distribution.listener.interface = 127.0.0.1"}
+	r.Name = "test" + Port(r.Addr("amqp")) + "@localhost"
+	founder := r
+	if len(o.Join) > 0 {
+		founder = o.Join[0]
+		for i, member := range append(slices.Clone(o.Join), r) {
+			conf = append(conf, fmt.Sprintf("cluster_formation.classic_config.nodes.%d = %s", i+1, member.Name))
+		}
+	}
 	plugins := []string{o.Plugins}
 	for _, flag := range flags {
 		lines, ok := rabbitMQListeners[flag]
@@ -140,16 +153,15 @@ func (r *RabbitMQ) configure(o RabbitMQOptions) error {
 		}
 	}
 
-	r.Name = "test" + Port(r.Addr("amqp")) + "@localhost"
 	r.AMQPURL = "amqp://guest:guest@" + r.Addr("amqp")
 	r.API = NewAPI("http://" + r.Addr("http"))
 	const noBusyWaiting = "+sbwt none +sbwtdcpu none +sbwtdio none"
 	r.Env = append([]string{
 		"PATH=" + filepath.Join(RabbitMQDir(), "bin") + ":" + os.Getenv("PATH"),
 		"LANG=C.UTF-8",
-		"HOME=" + r.dir, // for a cookie of its own
+		"HOME=" + founder.dir, // for a cookie of its own
 		"ERL_EPMD_ADDRESS=127.0.0.1",
-		"ERL_EPMD_PORT=" + Port(r.Addr("epmd")),
+		"ERL_EPMD_PORT=" + Port(founder.Addr("epmd")),
 		"RABBITMQ_NODENAME=" + r.Name,
 		"RABBITMQ_DIST_PORT=" + Port(r.Addr("distribution")),
 		"RABBITMQ_MNESIA_BASE=" + r.file("data"),
