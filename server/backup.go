@@ -9,6 +9,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/backup"
+	"github.com/firemq/firemq/internal/bucket"
 	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/internal/iopace"
 	"github.com/firemq/firemq/internal/offload"
@@ -27,7 +28,7 @@ func (s *Server) backup(ctx context.Context, b *broker.Broker, localOnly bool) (
 		return nil, 0, errors.New("another backup is running; retry when it has finished")
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	snapshot, err := in.archive(ctx, localOnly)
+	snapshot, err := in.archive(ctx, localOnly, s.opt.Bucket.retryTime())
 	if err != nil {
 		cancel()
 		in.backingUp.Unlock()
@@ -62,7 +63,7 @@ func (s *Server) backup(ctx context.Context, b *broker.Broker, localOnly bool) (
 	return stream, size, nil
 }
 
-func (in *instance) archive(ctx context.Context, localOnly bool) (*backup.Snapshot, error) {
+func (in *instance) archive(ctx context.Context, localOnly bool, retryTime time.Duration) (*backup.Snapshot, error) {
 	if localOnly {
 		return in.snapshot()
 	}
@@ -73,7 +74,7 @@ func (in *instance) archive(ctx context.Context, localOnly bool) (*backup.Snapsh
 	if err != nil {
 		return nil, err
 	}
-	if err := snapshot.IncludeOffloaded(ctx, in.dir.Bucket.Store); err != nil {
+	if err := snapshot.IncludeOffloaded(bucket.Persist(ctx, retryTime, nil), in.dir.Bucket.Store); err != nil {
 		snapshot.Release()
 		return nil, err
 	}

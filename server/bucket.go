@@ -56,7 +56,7 @@ func (c *continuousBackup) start(in *instance, now func() time.Time) {
 	in.points.Store(points.Start(points.Options{
 		Store: c.client, Source: in.dir.BackupSource(in.broker, &in.saver.writing),
 		FS: in.dir.FS, OwnerFile: filepath.Join(in.dir.Path, backup.OwnerFile),
-		Interval: c.interval, Keep: c.keep, NoSync: c.s.opt.NoSync,
+		Interval: c.interval, Keep: c.keep, RetryTime: c.s.opt.Bucket.retryTime(), NoSync: c.s.opt.NoSync,
 		DiskLow: c.diskLow, Now: now, Log: c.s.part("bucket"),
 		Offloading: points.Offloading{Tier: in.dir.Tier, Segments: in.broker.StoredFiles().Streams(), Shortage: c.diskShortage},
 	}))

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
@@ -18,6 +19,7 @@ type BucketOptions struct {
 	Region      string
 	CAFile      string
 	Credentials string // "static" or "role"; "": static
+	Addressing  string // "auto", "path" or "virtual"; "": auto
 	// Reload applies new values of the three keys.
 	AccessKey, SecretKey, SessionToken string
 	KMSKey                             string
@@ -25,6 +27,9 @@ type BucketOptions struct {
 	Interval time.Duration // between restore points; 0: 10 seconds
 	Keep     time.Duration // how far back a restore can go; 0: 24 hours
 	Cache    int64         // bytes of memory for reading offloaded streams; 0: 64 MiB
+
+	Timeout   time.Duration // of a request that makes no progress; 0: 10 seconds
+	RetryTime time.Duration // for which archives and cleanups repeat a request; 0: 5 minutes
 }
 
 // Store returns the settings of the object store's client.
@@ -32,8 +37,11 @@ func (o BucketOptions) Store() bucket.Config {
 	return bucket.Config{
 		URL: o.URL, Endpoint: o.Endpoint, Region: o.Region, CAFile: o.CAFile, Credentials: o.Credentials,
 		AccessKey: o.AccessKey, SecretKey: o.SecretKey, SessionToken: o.SessionToken, KMSKey: o.KMSKey,
+		Addressing: o.Addressing, Timeout: o.Timeout,
 	}
 }
+
+func (o BucketOptions) retryTime() time.Duration { return cmp.Or(o.RetryTime, bucket.DefaultRetryTime) }
 
 const (
 	minBucketInterval = 100 * time.Millisecond
@@ -73,6 +81,21 @@ var bucketSettings = []Setting{
 		Flag: "bucket-region", Section: "bucket", Key: "region", Default: "", Arg: "name", kind: text,
 		Help:  "region of the bucket, such as eu-west-1; by default that of an AWS endpoint, or us-east-1",
 		apply: field(func(c *Config) *string { return &c.Options.Bucket.Region }, parseText),
+	},
+	{
+		Flag: "bucket-addressing", Section: "bucket", Key: "addressing", Default: "auto", Arg: "style", kind: text,
+		Help:  "path for ENDPOINT/BUCKET, virtual for BUCKET.ENDPOINT, or auto, which is virtual only for AWS, Google and Alibaba",
+		apply: field(func(c *Config) *string { return &c.Options.Bucket.Addressing }, choiceOf("auto", "path", "virtual")),
+	},
+	{
+		Flag: "bucket-timeout", Section: "bucket", Key: "timeout", Default: "10s", Arg: "duration", kind: duration,
+		Help:  "time without progress after which a request is repeated, from 1s to 10m",
+		apply: field(func(c *Config) *time.Duration { return &c.Options.Bucket.Timeout }, durationWithin(time.Second, 10*time.Minute)),
+	},
+	{
+		Flag: "bucket-retry-time", Section: "bucket", Key: "retry_time", Default: "5m", Arg: "duration", kind: duration,
+		Help:  "how long a restore, verification, archive or cleanup repeats a failed request, from 1s to 24h",
+		apply: field(func(c *Config) *time.Duration { return &c.Options.Bucket.RetryTime }, durationWithin(time.Second, 24*time.Hour)),
 	},
 	{
 		Flag: "bucket-ca-file", Section: "bucket", Key: "ca_file", Default: "", Arg: "file", kind: text,
@@ -174,7 +197,8 @@ func (c *Config) warnOfBucket() {
 	for _, s := range bucketSettings {
 		i := c.at(s.Flag)
 		// Other commands read the remaining settings from the same environment.
-		forBroker := c.values[i].source == byFlag || s.kind != text
+		shared := s.kind == text || s.Key == "timeout" || s.Key == "retry_time"
+		forBroker := c.values[i].source == byFlag || !shared
 		if b.URL == "" && forBroker && c.values[i].text != s.Default {
 			c.Warnings = append(c.Warnings, c.place(i)+": continuous backup is off: also set --bucket")
 		}

@@ -20,6 +20,10 @@ func init() {
 		"bucket-cache":       {good: []sample{{"1MiB", ""}, {"2GiB", ""}}, bad: []sample{{"64", "at least 1MiB"}}},
 		"bucket-credentials": {good: []sample{{"role", ""}, {"static", ""}}, bad: []sample{{"iam", "static, role"}}},
 
+		"bucket-addressing": {good: []sample{{"virtual", ""}, {"path", ""}}, bad: []sample{{"dns", "virtual"}}},
+		"bucket-timeout":    {good: []sample{{"30s", ""}, {"1s", ""}}, bad: []sample{{"11m", "between"}}},
+		"bucket-retry-time": {good: []sample{{"30s", ""}, {"1s", ""}}, bad: []sample{{"25h", "between"}}},
+
 		"bucket-endpoint": names, "bucket-region": names, "bucket-ca-file": names, "bucket-kms-key": names,
 		"bucket-access-key": names, "bucket-secret-key": names, "bucket-session-token": names,
 		"no-links": boolSamples,

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"golang.org/x/time/rate"
 
 	"github.com/firemq/firemq/internal/bucket"
 	"github.com/firemq/firemq/internal/points"
@@ -260,6 +261,11 @@ func withHistory(c *cobra.Command, t terminal, args []string, use historyFunc) e
 	defer store.Close()
 	ctx, stop := interruptible(c.Context())
 	defer stop()
+	retryTime := config.Options.Bucket.RetryTime
+	warnings := rate.Sometimes{Interval: 30 * time.Second}
+	ctx = bucket.Persist(ctx, retryTime, func(err error) {
+		warnings.Do(func() { fmt.Fprintf(t.err, "warning: retrying for up to %v: %v\n", retryTime, err) })
+	})
 	h, err := points.List(ctx, store)
 	if err != nil {
 		return fmt.Errorf("cannot read %s: %w", o.URL, err)

@@ -24,6 +24,7 @@ type restoreCommand struct {
 	data                        string
 	choice                      pointChoice
 	takeOver, download, ifEmpty bool
+	noResume                    bool
 }
 
 func newRestore(t terminal) *cobra.Command {
@@ -39,7 +40,8 @@ FILE is an archive from "firemq ctl backup", or - for standard input. It takes o
 
 URL is a continuous backup, as s3://BUCKET/PREFIX or file:///PATH. The bucket's settings come from
 the same flags, environment and configuration file as the broker's. Without --take-over, restore
-only reads the bucket. Offloaded stream segments stay there, unless you add --download.
+only reads the bucket. Offloaded stream segments stay there, unless you add --download. After an
+interruption, repeat the command to continue the download.
 
 The result is a standalone directory. "firemq cluster init" converts it for a cluster.`,
 		Example: `  firemq restore backup.tar --data /var/lib/firemq
@@ -53,6 +55,7 @@ The result is a standalone directory. "firemq cluster init" converts it for a cl
 	r.choice.addFlags(f)
 	f.BoolVar(&r.takeOver, "take-over", false, "make the directory the bucket's owner, to replace a broker that is lost")
 	f.BoolVar(&r.download, "download", false, "also download offloaded stream segments, so that the directory needs no bucket")
+	f.BoolVar(&r.noResume, "no-resume", false, "discard the download of an interrupted restore, and leave none after an error")
 	f.BoolVar(&r.ifEmpty, "if-empty", false, "succeed without a change if the directory has data, or the bucket has no restore points")
 	addBucketSettings(f)
 	return c
@@ -102,8 +105,11 @@ func (r *restoreCommand) fromBucket(ctx context.Context, url string, h *points.H
 	}
 	if err == nil {
 		meter := newMeter(ctx, r.t, "Restoring", nil, 0)
-		err = h.Restore(ctx, p, r.data, points.RestoreOptions{TakeOver: r.takeOver, Download: r.download, Progress: meter.update})
+		err = h.Restore(ctx, p, r.data, points.RestoreOptions{TakeOver: r.takeOver, Download: r.download, Resume: !r.noResume, Progress: meter.update})
 		meter.end()
+	}
+	if err != nil && backup.WasInterrupted(r.data) {
+		fmt.Fprintf(r.t.err, "note: %s has an incomplete download. Repeat the command to continue it.\n", r.data)
 	}
 	if err != nil {
 		return fmt.Errorf("%s was not restored: %w", url, cmp.Or(context.Cause(ctx), err))

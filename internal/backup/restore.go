@@ -49,6 +49,9 @@ func WasInterrupted(dir string) bool {
 
 // Target is a data directory that is being restored.
 type Target struct {
+	Reused      int64 // the size of the files that Refill has kept
+	KeepOnError bool  // for the writer to set, if a later Refill can continue
+
 	dir     string
 	created map[string]bool // the names in dir that an error removes
 }
@@ -76,7 +79,11 @@ func (t *Target) clear() (err error) {
 
 // Fill calls write, which must write and fsync the files of a backup. dir must not hold data. No
 // broker opens it before it is complete, and an error leaves nothing in it.
-func Fill(dir string, write func(*Target) error) (err error) {
+func Fill(dir string, write func(*Target) error) error { return Refill(dir, nil, write) }
+
+// Refill is Fill for a writer that verifies existing files. Of an interrupted restore, it keeps the files
+// for whose names reusable returns true. reusable may be nil.
+func Refill(dir string, reusable func(name string) bool, write func(*Target) error) (err error) {
 	if err := refuseData(dir); err != nil {
 		return err
 	}
@@ -95,7 +102,11 @@ func Fill(dir string, write func(*Target) error) (err error) {
 		return err
 	}
 	t := &Target{dir: dir, created: map[string]bool{}}
-	err = t.fill(write)
+	err = t.fill(reusable, write)
+	if err != nil && t.KeepOnError {
+		lock.Close()
+		return err
+	}
 	if err != nil && t.clear() == nil {
 		os.Remove(filepath.Join(dir, FormatFile))
 	}
@@ -117,12 +128,37 @@ func refuseData(dir string) error {
 	return err
 }
 
-func (t *Target) fill(write func(*Target) error) error {
+// prune removes a file or the files of a directory, except the reusable ones.
+func (t *Target) prune(top string, reusable func(name string) bool) error {
+	return fs.WalkDir(os.DirFS(t.dir), top, func(name string, entry fs.DirEntry, err error) error {
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		if err != nil || entry.IsDir() {
+			return err
+		}
+		if !entry.Type().IsRegular() || !reusable(name) {
+			return os.Remove(filepath.Join(t.dir, name))
+		}
+		info, err := entry.Info()
+		if err == nil {
+			t.Reused += info.Size()
+		}
+		return err
+	})
+}
+
+func (t *Target) fill(reusable func(name string) bool, write func(*Target) error) (err error) {
 	// An interrupted restore may have left these, and files of two backups must never mix.
 	for _, name := range []string{"journal", "streams", "definitions.json", "losses.json", "losses.seen", OwnerFile, RestoredFile} {
 		t.created[name] = true
+		if reusable == nil {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(t.dir, name)))
+		} else {
+			err = errors.Join(err, t.prune(name, reusable))
+		}
 	}
-	if err := t.clear(); err != nil {
+	if err != nil {
 		return err
 	}
 	marker := filepath.Join(t.dir, FormatFile)

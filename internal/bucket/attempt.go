@@ -10,35 +10,40 @@ import (
 	"time"
 )
 
-// attempt is one request, or all pages of a listing. The first call of end sets its result.
+// attempt is one exchange with the store. The first call of end sets its result.
 type attempt struct {
 	client *Client
 	ctx    context.Context
 	end    context.CancelCauseFunc
 	// watchdog runs only while the caller waits for the store, so a slow callback is no timeout.
 	watchdog *time.Timer
+	timeout  time.Duration
+	detach   func() bool // from Client.closed
 }
 
 // errFinished is the result of a successful attempt. It is an error only for an unfinished upload.
 var errFinished = errors.New("the store responded before it had the object; check --bucket-endpoint")
 
-func (c *Client) attempt(ctx context.Context, try func(*attempt) error) error {
-	a := &attempt{client: c}
+func (c *Client) newAttempt(ctx context.Context, timeout time.Duration) *attempt {
+	a := &attempt{client: c, timeout: timeout}
 	a.ctx, a.end = context.WithCancelCause(ctx)
-	defer a.end(nil)
-	stop := context.AfterFunc(c.closed, func() { a.end(errClosed) })
-	defer stop()
-	a.watchdog = time.AfterFunc(stallTimeout, a.timeOut)
+	a.detach = context.AfterFunc(c.closed, func() { a.end(errClosed) })
+	a.watchdog = time.AfterFunc(timeout, a.timeOut)
 	a.watchdog.Stop()
-	defer a.watchdog.Stop()
-	return try(a)
+	return a
+}
+
+func (a *attempt) close() {
+	a.watchdog.Stop()
+	a.detach()
+	a.end(nil)
 }
 
 func (a *attempt) run(request func() error) error {
 	if err := a.start(a.client.slots, request); err != nil {
 		return err
 	}
-	return a.wait(stallTimeout)
+	return a.wait(a.timeout)
 }
 
 // start runs request on a new goroutine. It waits for a slot as long as other attempts advance.
@@ -54,7 +59,7 @@ func (a *attempt) start(slots chan struct{}, request func() error) error {
 			return nil
 		case <-a.ctx.Done():
 			return context.Cause(a.ctx)
-		case <-time.After(stallTimeout):
+		case <-time.After(a.timeout):
 			if a.client.progress.Load() == progress {
 				a.timeOut()
 			}
@@ -75,11 +80,11 @@ func (a *attempt) wait(timeout time.Duration) error {
 // advance restarts the watchdog.
 func (a *attempt) advance() {
 	a.client.progress.Add(1)
-	a.watchdog.Reset(stallTimeout)
+	a.watchdog.Reset(a.timeout)
 }
 
 func (a *attempt) timeOut() {
-	a.end(transient{fmt.Errorf("%w: no progress for %v; %s", errStalled, stallTimeout, a.client.backend.advice())})
+	a.end(transient{fmt.Errorf("%w: no progress for %v; %s, or raise --bucket-timeout", errStalled, a.timeout, a.client.backend.advice())})
 }
 
 // pipe returns a pipe whose ends both fail when the attempt ends.
@@ -91,7 +96,7 @@ func (a *attempt) pipe() (*io.PipeReader, *io.PipeWriter) {
 
 // transfer reads or writes the attempt's pipe under the watchdog.
 func (a *attempt) transfer(move func([]byte) (int, error), p []byte) (int, error) {
-	a.watchdog.Reset(stallTimeout)
+	a.watchdog.Reset(a.timeout)
 	n, err := move(p)
 	a.watchdog.Stop()
 	if err != nil {
@@ -141,25 +146,6 @@ func (u *upload) send(p []byte) error {
 	return nil
 }
 
-// download is the reader for the callback of Get.
-type download struct {
-	*attempt
-	pipe *io.PipeReader
-	left int64
-	err  error
-}
-
-func (d *download) Read(p []byte) (n int, _ error) {
-	if d.left > 0 {
-		n, d.err = d.transfer(d.pipe.Read, p)
-		d.left -= int64(n)
-		d.client.downloaded.Add(int64(n))
-		return n, d.err
-	}
-	d.err = d.wait(stallTimeout)
-	return 0, cmp.Or(d.err, io.EOF)
-}
-
 // listBatch bounds the objects that a listing holds in memory.
 const listBatch = 4000
 
@@ -170,6 +156,25 @@ type listing struct {
 	batch   []Object // owned by the attempt's goroutine
 	batches chan []Object
 	visited chan struct{} // the backend waits for it, because its progress would start the watchdog
+}
+
+// readPage returns the token of the next page.
+func (l *listing) readPage(dir, token string, visit func(Object) error) (string, error) {
+	var next string // owned by the attempt's goroutine until that has succeeded
+	err := l.start(l.client.slots, func() (err error) {
+		next, err = l.client.backend.list(l.attempt, dir, l.after, token, l.add)
+		if err == nil {
+			l.flush()
+		}
+		return err
+	})
+	if err == nil {
+		err = l.visitAll(visit)
+	}
+	if err != nil {
+		return "", err
+	}
+	return next, nil
 }
 
 func (l *listing) add(o Object) {
@@ -184,7 +189,7 @@ func (l *listing) add(o Object) {
 func (l *listing) flush() {
 	slices.SortFunc(l.batch, func(a, b Object) int { return cmp.Compare(a.Key, b.Key) })
 	select {
-	case l.batches <- slices.Compact(l.batch): // some stores repeat a key on the next page
+	case l.batches <- slices.Compact(l.batch): // some stores repeat a key
 	case <-l.ctx.Done():
 	}
 	l.batch = nil
@@ -196,10 +201,10 @@ func (l *listing) flush() {
 
 func (l *listing) visitAll(visit func(Object) error) error {
 	for {
-		l.watchdog.Reset(stallTimeout)
+		l.watchdog.Reset(l.timeout)
 		select {
 		case <-l.ctx.Done():
-			return l.wait(stallTimeout)
+			return l.wait(l.timeout)
 		case batch := <-l.batches:
 			l.watchdog.Stop()
 			for i := 0; i < len(batch) && l.ctx.Err() == nil; i++ {

@@ -3,9 +3,11 @@ package bucket
 import (
 	"errors"
 	"io/fs"
+	"net"
 	"net/url"
 	"path/filepath"
 	"strings"
+	"time"
 	"unicode"
 
 	"github.com/minio/minio-go/v7/pkg/s3utils"
@@ -18,6 +20,9 @@ type Config struct {
 	Region      string // by default that of an AWS endpoint, or us-east-1
 	CAFile      string // replaces the system's CAs for the endpoint
 	Credentials string // "role", or "static", which is the default
+	Addressing  string // "path", "virtual", or "auto", which is the default
+
+	Timeout time.Duration // of an attempt that makes no progress; 0: 10 seconds
 
 	AccessKey    string
 	SecretKey    string
@@ -57,7 +62,12 @@ func (c Config) Validate() error {
 		c.Credentials = ""
 	}
 	keys := c.AccessKey + c.SecretKey + c.SessionToken
+	_, knownAddressing := addressings[c.Addressing]
 	switch {
+	case c.Timeout < 0:
+		return errors.New("invalid --bucket-timeout; use a positive duration")
+	case !knownAddressing:
+		return errors.New("invalid --bucket-addressing; use auto, path or virtual")
 	case at.directory != "" && c.KMSKey != "":
 		return errors.New("a file:// bucket takes no KMS key; remove --bucket-kms-key, and encrypt the volume instead")
 	case at.directory != "":
@@ -77,6 +87,9 @@ func (c Config) Validate() error {
 	endpoint, err := parseEndpoint(c.Endpoint)
 	if err == nil && endpoint.Scheme == "http" && c.CAFile != "" {
 		return errors.New("--bucket-ca-file needs TLS; use https:// in --bucket-endpoint")
+	}
+	if err == nil && c.Addressing == "virtual" && net.ParseIP(endpoint.Hostname()) != nil {
+		return errors.New("--bucket-addressing virtual needs a host name in --bucket-endpoint, and not an IP address")
 	}
 	return err
 }

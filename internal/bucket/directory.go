@@ -122,7 +122,12 @@ func (d *directory) get(_ *attempt, key string, offset, length int64) (_ io.Read
 	return f, nil
 }
 
-func (d *directory) list(a *attempt, dir, after string, found func(Object)) (err error) {
+// list returns a whole directory as one page.
+func (d *directory) list(a *attempt, dir, after, _ string, found func(Object)) (string, error) {
+	return "", d.listFiles(a, dir, after, found)
+}
+
+func (d *directory) listFiles(a *attempt, dir, after string, found func(Object)) (err error) {
 	defer explainFile(&err)
 	f, err := d.open(path.Clean(dir))
 	if errors.Is(err, ErrNotFound) {

@@ -17,8 +17,9 @@ import (
 var errShort = fmt.Errorf("%w: it is shorter than expected", ErrCorrupt)
 
 const (
-	wrongToken = "the session token is expired or invalid; set new credentials, including --bucket-session-token"
-	throttled  = "the store is throttling requests or is unavailable; " +
+	wrongToken  = "the session token is expired or invalid; set new credentials, including --bucket-session-token"
+	virtualOnly = "the store requires virtual-hosted addresses; use --bucket-addressing virtual"
+	throttled   = "the store is throttling requests or is unavailable; " +
 		"if this continues, check its health or increase --bucket-interval"
 )
 
@@ -28,17 +29,19 @@ var s3Errors = map[string]struct {
 	transient bool
 	keys      bool // new credentials can help
 }{
-	"InvalidAccessKeyId":    {text: "the store does not know the access key; check --bucket-access-key", keys: true},
-	"SignatureDoesNotMatch": {text: "the secret key does not match the access key; check --bucket-secret-key", keys: true},
-	"ExpiredToken":          {text: wrongToken, keys: true},
-	"InvalidToken":          {text: wrongToken, keys: true},
-	"InvalidTokenId":        {text: wrongToken, keys: true},
-	"TokenRefreshRequired":  {text: wrongToken, keys: true},
-	"NoSuchBucket":          {text: "the bucket does not exist; create it, or check the bucket URL and --bucket-endpoint"},
-	"BadDigest":             {text: "the uploaded content does not match its MD5; check the network and the disk", transient: true},
-	"IncompleteBody":        {text: "the upload was interrupted; check the network", transient: true},
-	"RequestTimeout":        {text: "the upload was too slow for the store; check the network and the disk", transient: true},
-	"OperationAborted":      {text: "another request for the object is in progress; try again", transient: true},
+	"InvalidAccessKeyId":         {text: "the store does not know the access key; check --bucket-access-key", keys: true},
+	"SignatureDoesNotMatch":      {text: "the secret key does not match the access key; check --bucket-secret-key", keys: true},
+	"ExpiredToken":               {text: wrongToken, keys: true},
+	"InvalidToken":               {text: wrongToken, keys: true},
+	"InvalidTokenId":             {text: wrongToken, keys: true},
+	"TokenRefreshRequired":       {text: wrongToken, keys: true},
+	"NoSuchBucket":               {text: "the bucket does not exist; create it, or check the bucket URL and --bucket-endpoint"},
+	"PathStyleDomainForbidden":   {text: virtualOnly},
+	"SecondLevelDomainForbidden": {text: virtualOnly},
+	"BadDigest":                  {text: "the uploaded content does not match its MD5; check the network and the disk", transient: true},
+	"IncompleteBody":             {text: "the upload was interrupted; check the network", transient: true},
+	"RequestTimeout":             {text: "the upload was too slow for the store; check the network and the disk", transient: true},
+	"OperationAborted":           {text: "another request for the object is in progress; try again", transient: true},
 
 	"KMS.ThrottlingException": {text: throttled, transient: true},
 }
@@ -90,7 +93,7 @@ func (s *s3) explainResponse(action string, response *http.Response, document []
 		}
 		return explain("permission denied; allow %s on the bucket %s for these credentials", action, s.bucket)
 	case status == http.StatusServiceUnavailable || status == http.StatusTooManyRequests:
-		return transient{explain(throttled)}
+		return transient{withRetryAfter(explain(throttled), response.Header)}
 	case status >= 500 && status != http.StatusNotImplemented || status == http.StatusRequestTimeout || reply.Code == "InternalError":
 		return transient{explain("the store failed; if this continues, check its health and free space")}
 	case status == http.StatusRequestEntityTooLarge:

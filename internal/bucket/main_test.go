@@ -28,7 +28,10 @@ func TestMain(m *testing.M) {
 	os.Exit(leak.Main(m.Run))
 }
 
-const roleHost = "127.0.0.1:9001"
+const (
+	roleHost    = "127.0.0.1:9001"
+	virtualHost = "backups.store.test:9000"
+)
 
 // fixture is an S3 server on a network in memory, so the tests open no socket and use a fake clock.
 type fixture struct {
@@ -78,7 +81,7 @@ func (f *fixture) Accept() (net.Conn, error) {
 }
 
 func (f *fixture) dial(_ context.Context, _, address string) (net.Conn, error) {
-	if address != "127.0.0.1:9000" && address != roleHost {
+	if address != "127.0.0.1:9000" && address != roleHost && address != virtualHost {
 		return nil, errors.New("connection refused")
 	}
 	f.dials.Add(1)

@@ -43,8 +43,8 @@ type s3 struct {
 // call reaches RoundTrip through the request's context. The attempt's goroutine owns it.
 type call struct {
 	*attempt
-	action string          // the permission that it needs
-	pages  map[string]bool // by continuation token
+	action string // the permission that it needs
+	page   *page  // of a listing
 }
 
 type callKey struct{}
@@ -55,6 +55,12 @@ const (
 	actionList   = "s3:ListBucket"
 	actionDelete = "s3:DeleteObject"
 )
+
+// addressings has the values of Config.Addressing. The automatic choice is path-style, except for the
+// hosts of AWS, Google and Alibaba.
+var addressings = map[string]minio.BucketLookupType{
+	"": minio.BucketLookupAuto, "auto": minio.BucketLookupAuto, "path": minio.BucketLookupPath, "virtual": minio.BucketLookupDNS,
+}
 
 func openS3(c Config, at location) (*s3, error) {
 	endpoint, err := parseEndpoint(c.Endpoint)
@@ -72,11 +78,12 @@ func openS3(c Config, at location) (*s3, error) {
 	// Without a region, minio-go would look it up, which needs another permission.
 	s.region = cmp.Or(c.Region, s3utils.GetRegionFromURL(*endpoint), "us-east-1")
 	// This transport uses HTTP/1.1, so a timeout closes the connection. A dial outlives its request.
+	dialTimeout := cmp.Or(c.Timeout, stallTimeout) + time.Second
 	s.transport = &http.Transport{
 		Proxy:                 http.ProxyFromEnvironment,
-		DialContext:           (&net.Dialer{Timeout: stallTimeout + time.Second}).DialContext,
+		DialContext:           (&net.Dialer{Timeout: dialTimeout}).DialContext,
 		TLSClientConfig:       &tls.Config{RootCAs: roots},
-		TLSHandshakeTimeout:   stallTimeout + time.Second,
+		TLSHandshakeTimeout:   dialTimeout,
 		ExpectContinueTimeout: time.Second,
 		MaxConnsPerHost:       maxRequests + ranged.MaxDownloads,
 		MaxIdleConnsPerHost:   maxRequests + ranged.MaxDownloads,
@@ -89,9 +96,9 @@ func openS3(c Config, at location) (*s3, error) {
 			return nil, fmt.Errorf("invalid --bucket-kms-key: %w", err)
 		}
 	}
-	// minio-go uses path-style requests, except for the hosts of AWS, Google and Alibaba.
 	s.core, err = minio.NewCore(endpoint.Host, &minio.Options{
 		Creds: credentials.New(s.keys), Secure: endpoint.Scheme == "https", Region: s.region, Transport: s, MaxRetries: 1,
+		BucketLookup: addressings[c.Addressing],
 	})
 	if err != nil {
 		return nil, fmt.Errorf("invalid --bucket-endpoint: %w", err)
@@ -106,7 +113,7 @@ func (s *s3) begin(a *attempt, action string) context.Context {
 	if err := s.keys.refresh(a.ctx); err != nil {
 		a.end(err)
 	}
-	return context.WithValue(a.ctx, callKey{}, &call{attempt: a, action: action, pages: map[string]bool{}})
+	return context.WithValue(a.ctx, callKey{}, &call{attempt: a, action: action})
 }
 
 func (s *s3) put(a *attempt, key string, body Body, content io.Reader) error {
@@ -149,30 +156,6 @@ func (s *s3) get(a *attempt, key string, offset, length int64) (io.ReadCloser, e
 	return content, nil
 }
 
-func (s *s3) list(a *attempt, dir, after string, found func(Object)) error {
-	options := minio.ListObjectsOptions{Prefix: s.prefix + dir, FetchOwner: new(false)}
-	if strings.HasPrefix(after, dir) && after != dir {
-		// After an existing key, rclone 1.73 omits older objects instead of smaller keys. This key is
-		// just below after, and is unlikely to exist.
-		options.StartAfter = s.prefix + min(after, strings.ToValidUTF8(after[:len(after)-1], "")+"!")
-	}
-	for entry := range s.core.ListObjectsIter(s.begin(a, actionList), s.bucket, options) {
-		if entry.Err != nil {
-			return invalidListing(entry.Err.Error())
-		}
-		name, inside := strings.CutPrefix(entry.Key, options.Prefix)
-		if !inside {
-			return invalidListing("a key is outside the prefix")
-		}
-		if name != "" && !strings.Contains(name, "/") {
-			archived := entry.StorageClass == "GLACIER" || entry.StorageClass == "DEEP_ARCHIVE"
-			found(Object{Key: dir + name, Size: entry.Size, Archived: archived})
-		}
-	}
-	// The iterator ends without an error when its context ends.
-	return a.ctx.Err()
-}
-
 func (s *s3) delete(a *attempt, key string) error {
 	return s.core.RemoveObject(s.begin(a, actionDelete), s.bucket, s.prefix+key, minio.RemoveObjectOptions{})
 }
@@ -185,6 +168,12 @@ func (s *s3) advice() string {
 // rewrite the error and sleep even after its only try.
 func (s *s3) RoundTrip(request *http.Request) (*http.Response, error) {
 	c := request.Context().Value(callKey{}).(*call)
+	if c.page != nil {
+		request = s.requestPage(c.page, request)
+	}
+	if request == nil {
+		return nil, context.Canceled
+	}
 	response, err := s.exchange(c, request)
 	if err != nil {
 		c.end(err)
@@ -194,14 +183,6 @@ func (s *s3) RoundTrip(request *http.Request) (*http.Response, error) {
 }
 
 func (s *s3) exchange(c *call, request *http.Request) (*http.Response, error) {
-	page := request.URL.Query().Get("continuation-token")
-	if c.pages[page] {
-		return nil, invalidListing("a page is repeated")
-	}
-	c.pages[page] = true
-	if page != "" {
-		c.client.lists.Add(1)
-	}
 	if request.ContentLength > 4*chunkSize {
 		// A store that refuses an upload midway resets the connection, which loses its reason.
 		request = request.Clone(request.Context())
@@ -211,6 +192,7 @@ func (s *s3) exchange(c *call, request *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, explainNetwork(request.URL.Host, err)
 	}
+	c.client.responded.Store(true)
 	ok := response.StatusCode == http.StatusOK || response.StatusCode == http.StatusPartialContent
 	if ok && c.action == actionGet && response.Header.Get("Last-Modified") != "" {
 		return response, nil
@@ -225,6 +207,8 @@ func (s *s3) exchange(c *call, request *http.Request) (*http.Response, error) {
 	case ok && c.action == actionList && rootElement(document) == "ListBucketResult":
 	case ok && c.action == actionPut && response.Header.Get("ETag") != "" && rootElement(document) == "":
 	case c.action == actionDelete && response.StatusCode == http.StatusNoContent:
+	case c.action == actionDelete && ok && len(document) == 0:
+		response.StatusCode = http.StatusNoContent // minio-go accepts no other
 	default:
 		return nil, s.explainResponse(c.action, response, document)
 	}

@@ -37,7 +37,8 @@ func (s *session) cleanup(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	err = s.collect(ctx, sequence)
+	// A merge keeps local files, so it must not wait for the store.
+	err = s.collect(bucket.Persist(ctx, s.RetryTime, nil), sequence)
 	return cmp.Or(err, s.mergeExtents(ctx, sequence))
 }
 
@@ -55,10 +56,7 @@ func (s *session) survey(ctx context.Context) (*History, objectListing, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	rival := s.known().foreignWriter(h)
-	if rival != "" {
-		s.setRival(rival)
-	}
+	rival := s.findRival(h)
 	// The other goroutine may have found a rival or written a point during the listing.
 	s.mu.Lock()
 	if rival == "" && s.rival == rivalBefore {
@@ -69,6 +67,15 @@ func (s *session) survey(ctx context.Context) (*History, objectListing, error) {
 	s.mu.Unlock()
 	objects, err := s.checkObjects(ctx, h)
 	return h, objects, err
+}
+
+// findRival records and returns the writer of a foreign point, if there is one.
+func (s *session) findRival(h *History) string {
+	rival := s.known().foreignWriter(h)
+	if rival != "" {
+		s.setRival(rival)
+	}
+	return rival
 }
 
 // collect deletes expired points and unused objects. The objects of an expired point remain until the
@@ -93,6 +100,13 @@ func (s *session) collect(ctx context.Context, now int64) error {
 	s.mu.Lock()
 	s.missing = len(use.lost) + len(h.incomplete())
 	s.mu.Unlock()
+	if s.now()-now > pollInterval.Milliseconds() { // an outage may have hidden a take-over from the polls
+		current, err := List(ctx, s.Store)
+		if err != nil {
+			return err
+		}
+		s.findRival(current)
+	}
 	if s.hasRival() {
 		return nil
 	}
@@ -106,14 +120,14 @@ func (s *session) collect(ctx context.Context, now int64) error {
 		// Uploads that never become a point must not fill the bucket meanwhile.
 		expired, owned = nil, claims{s.writer: now}
 	}
-	if err := s.deletePoints(ctx, h, expired); err != nil {
-		return err
-	}
+	// The objects of all listed points stay, so a point that a bucket lock protects holds up no others.
+	err = s.deletePoints(ctx, h, expired)
 	if unreadable != nil {
-		return fmt.Errorf("no data objects are removed until an unreadable restore point has expired: %w", unreadable)
+		return cmp.Or(err, fmt.Errorf("no data objects are removed until an unreadable restore point has expired: %w", unreadable))
 	}
 	unused := use.unused(h, owned, oldest)
-	if err := s.deleteAll(ctx, unused); err != nil {
+	err = cmp.Or(err, s.deleteAll(ctx, unused))
+	if err != nil {
 		return err
 	}
 	if len(expired)+len(unused) > 0 {
@@ -152,7 +166,7 @@ func (s *session) deletePoints(ctx context.Context, h *History, ids []ID) error 
 			continue
 		}
 		if err := s.delete(ctx, h.listed[id.key()]); err != nil {
-			return err
+			return cmp.Or(err, s.deleteAll(ctx, others)) // their bases are gone
 		}
 		s.mu.Lock()
 		s.points = slices.DeleteFunc(s.points, func(other ID) bool { return other.chain() == id.chain() })
@@ -161,7 +175,9 @@ func (s *session) deletePoints(ctx context.Context, h *History, ids []ID) error 
 	return s.deleteAll(ctx, others)
 }
 
+// deleteAll begins with the oldest object, because a bucket lock refuses the young ones.
 func (s *session) deleteAll(ctx context.Context, objects []bucket.Object) error {
+	slices.SortFunc(objects, func(a, b bucket.Object) int { return cmp.Compare(a.Key, b.Key) })
 	return inParallel(cleanupWorkers, len(objects), func(i int) error { return s.delete(ctx, objects[i]) })
 }
 
@@ -169,7 +185,8 @@ func (s *session) delete(ctx context.Context, o bucket.Object) error {
 	if s.hasRival() { // a poll can find one at any time
 		return fmt.Errorf("%s was not deleted, because another broker writes to the same prefix", o.Key)
 	}
-	if err := s.Store.Delete(ctx, o.Key); err != nil {
+	// After an outage, another broker may own the object. So the next cleanup repeats a deletion.
+	if err := s.Store.Delete(bucket.Persist(ctx, 0, nil), o.Key); err != nil {
 		return err
 	}
 	s.stored.Add(-o.Size)

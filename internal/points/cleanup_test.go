@@ -1,7 +1,9 @@
 package points
 
 import (
+	"errors"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -188,5 +190,25 @@ func TestWriterWithoutAPointRemovesOnlyItsOwnUploads(t *testing.T) {
 		for key := range before {
 			want(t, key+" exists", n.store.Objects()[key] != nil, true)
 		}
+	})
+}
+
+func TestCleanupDeletesWhatABucketLockAllows(t *testing.T) {
+	play(t, func(t *testing.T, n *node) {
+		var created sync.Map
+		n.intercept(func(c call) error {
+			at, _ := created.LoadOrStore(c.key, time.Now())
+			if c.op == "delete" && time.Since(at.(time.Time)) < 5*testKeep {
+				return errors.New("the object is locked")
+			}
+			return c.apply(n.store)
+		})
+		n.set("journal/2.seg", "secret")
+		elapse(testInterval)
+		n.remove("journal/2.seg")
+		n.work(12 * time.Hour)
+		want(t, "copies", len(n.keysWith("secret")), 0)
+		wantIntact(t, n.store)
+		n.wantCurrent()
 	})
 }

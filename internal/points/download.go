@@ -21,6 +21,8 @@ import (
 type part struct {
 	extent
 	name string
+	// sumBefore is the checksum of the bytes that after has cut off. Sum includes them.
+	sumBefore uint32
 }
 
 // byObject groups parts so that each group takes one request.
@@ -66,11 +68,11 @@ func fetch(ctx context.Context, from bucket.Store, group []part, store func(part
 			if _, err := io.CopyN(io.Discard, r, p.Offset-at); err != nil {
 				return err
 			}
-			sum := crc32.New(castagnoli)
-			if err := store(p, io.TeeReader(io.LimitReader(r, p.Length), sum)); err != nil {
+			sum := runningSum(p.sumBefore)
+			if err := store(p, io.TeeReader(io.LimitReader(r, p.Length), &sum)); err != nil {
 				return err
 			}
-			if sum.Sum32() != p.Sum {
+			if uint32(sum) != p.Sum {
 				damaged = append(damaged, p)
 			}
 			at = p.Offset + p.Length
@@ -80,6 +82,14 @@ func fetch(ctx context.Context, from bucket.Store, group []part, store func(part
 		}
 		return nil
 	})
+}
+
+// runningSum continues a checksum, which the hash of package crc32 cannot.
+type runningSum uint32
+
+func (s *runningSum) Write(p []byte) (int, error) {
+	*s = runningSum(crc32.Update(uint32(*s), castagnoli, p))
+	return len(p), nil
 }
 
 const copyBytes = 256 << 10
@@ -126,6 +136,7 @@ func (report Progress) counter(total int64) func(bytes int64) {
 type output struct {
 	fs      vfs.FS
 	path    string
+	found   int64        // the size that an earlier download has left
 	missing atomic.Int64 // bytes
 }
 
@@ -146,7 +157,7 @@ func (o *output) leaveHole(p part) error {
 }
 
 // Download writes and fsyncs the files of a point. place returns the path for a name, in an existing
-// directory.
+// directory. The intact parts of existing files are not downloaded again.
 func (h *History) Download(ctx context.Context, p *Point, fsys vfs.FS, place func(name string) (string, error), progress Progress) error {
 	var parts []part
 	outputs := map[string]*output{}
@@ -156,18 +167,13 @@ func (h *History) Download(ctx context.Context, p *Point, fsys vfs.FS, place fun
 		if err != nil {
 			return err
 		}
-		f, err := fsys.Create(path)
-		if err != nil {
-			return err
-		}
-		if err := cmp.Or(f.Close(), ctx.Err()); err != nil {
+		outputs[name] = &output{fs: fsys, path: path}
+		if err := cmp.Or(outputs[name].prepare(p.files[name]), ctx.Err()); err != nil {
 			return err
 		}
 		directories[filepath.Dir(path)] = true
-		outputs[name] = &output{fs: fsys, path: path}
-		outputs[name].missing.Store(p.files[name].Size)
 		for _, e := range p.files[name].Extents {
-			parts = append(parts, part{e, name})
+			parts = append(parts, part{extent: e, name: name})
 		}
 	}
 	groups := byObject(parts)
@@ -185,12 +191,27 @@ func (h *History) Download(ctx context.Context, p *Point, fsys vfs.FS, place fun
 	return err
 }
 
-func (h *History) downloadGroup(ctx context.Context, group []part, outputs map[string]*output) error {
-	err := fetch(ctx, h.store, group, func(p part, content io.Reader) error {
+// complete writes what the files lack of a group.
+func (h *History) complete(ctx context.Context, group []part, outputs map[string]*output) error {
+	store := func(p part, content io.Reader) error {
 		return outputs[p.name].with(func(f vfs.File) error {
 			return copyAll(io.NewOffsetWriter(f, p.At), content, p.Length)
 		})
-	})
+	}
+	parts, err := remainders(group, outputs)
+	if err != nil || len(parts) == 0 {
+		return err
+	}
+	err = fetch(ctx, h.store, parts, store)
+	_, mismatch := errors.AsType[*checksumError](err)
+	if mismatch && totalLength(parts) < totalLength(group) { // the earlier bytes may be the wrong ones
+		return fetch(ctx, h.store, group, store)
+	}
+	return err
+}
+
+func (h *History) downloadGroup(ctx context.Context, group []part, outputs map[string]*output) error {
+	err := h.complete(ctx, group, outputs)
 	_, complete := errors.AsType[*checksumError](err)
 	acknowledged := group[0].lost && isUnusable(err)
 	if err != nil && !acknowledged {

@@ -52,6 +52,7 @@ func listFrom(ctx context.Context, store bucket.Store, sequence int64) (*History
 		return nil, err
 	}
 	slices.SortFunc(h.all, compareIDs)
+	h.all = slices.Compact(h.all) // a listing can repeat a key
 	for _, id := range h.all {
 		chain := h.chains[id.chain()]
 		if id.Index == int64(len(chain)) {

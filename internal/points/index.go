@@ -30,7 +30,7 @@ func (h *History) open(ctx context.Context, f file) io.Reader {
 
 func (r *fileReader) Read(p []byte) (int, error) {
 	if f := &r.unread; r.buffer.Len() == 0 && len(f.Extents) > 0 {
-		err := fetch(r.ctx, r.store, []part{{f.Extents[0], f.Name}}, func(next part, content io.Reader) error {
+		err := fetch(r.ctx, r.store, []part{{extent: f.Extents[0], name: f.Name}}, func(next part, content io.Reader) error {
 			r.buffer.Reset()
 			r.buffer.Grow(int(next.Length))
 			return copyAll(&r.buffer, content, next.Length)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/backup"
+	"github.com/firemq/firemq/internal/bucket"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/offload"
 	"github.com/firemq/firemq/internal/vfs"
@@ -154,6 +155,22 @@ func TestListingReportsAndWithdrawsLosses(t *testing.T) {
 			n.store.Set(key, []byte(step[0]))
 			want(t, "losses with "+step[0], n.lossesAfterSync(), step[1])
 		}
+	})
+}
+
+func TestListedObjectStaysLostUntilItIsReadable(t *testing.T) {
+	playIndexed(t, func(t *testing.T, n *indexedNode) {
+		key := n.keysWith(coldText)[0]
+		n.intercept(func(c call) error {
+			if c.op == "get" && c.key == key {
+				return bucket.ErrNotFound
+			}
+			return c.apply(n.store)
+		})
+		n.tier.Report(coldName, 0, offload.Missing) // as a consumer does
+		want(t, "losses while it is archived", n.lossesAfterSync(), string(offload.Missing))
+		n.hook.Store(nil)
+		want(t, "losses afterwards", n.lossesAfterSync(), "")
 	})
 }
 

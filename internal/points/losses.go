@@ -3,6 +3,7 @@ package points
 import (
 	"context"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/firemq/firemq/internal/bucket"
@@ -52,7 +53,6 @@ func (s *session) checkObjects(ctx context.Context, h *History) (objectListing, 
 		for i, e := range fileOf(f).Extents {
 			switch objects.check(e) {
 			case nil:
-				s.Tier.Withdraw(f.Name, i, offload.Missing)
 			case bucket.ErrNotFound:
 				s.Tier.Report(f.Name, i, offload.Missing)
 			default:
@@ -60,7 +60,7 @@ func (s *session) checkObjects(ctx context.Context, h *History) (objectListing, 
 			}
 		}
 	}
-	return objects, s.withdrawRepaired(ctx)
+	return objects, s.withdrawRepaired(ctx, objects)
 }
 
 // checkAdopted is checkObjects before the first point. If the offloaded segments would make a listing
@@ -110,23 +110,35 @@ func (s *session) uploadAgain(h *History, keys []string) {
 	}
 }
 
-// withdrawRepaired downloads damaged extents, because no consumer may come to notice their repair.
-func (s *session) withdrawRepaired(ctx context.Context) error {
-	const maxChecked = 100 // later calls take other samples
+// withdrawRepaired downloads lost extents that are listed, because no consumer may come to notice their
+// repair. The listing alone proves nothing: Intelligent-Tiering lists an archived object like any other.
+func (s *session) withdrawRepaired(ctx context.Context, objects objectListing) error {
+	const maxDamaged = 100 // later calls take other samples
 	if s.Tier == nil {
 		return nil
 	}
-	losses := slices.DeleteFunc(s.Tier.Losses(maxChecked), func(l offload.Loss) bool { return l.Cause != offload.Damaged })
+	losses := slices.Concat(s.lossesOf(offload.Missing, math.MaxInt), s.lossesOf(offload.Damaged, maxDamaged))
 	return inParallel(cleanupWorkers, len(losses), func(i int) error {
 		l := losses[i]
-		f := fileOf(offload.File{Name: l.File, Extents: []offload.Extent{l.Extent}})
-		err := fetch(ctx, s.Store, []part{{f.Extents[0], f.Name}}, discard)
+		e := fileOf(offload.File{Name: l.File, Extents: []offload.Extent{l.Extent}}).Extents[0]
+		err := objects.check(e)
+		switch {
+		case err != nil:
+		case l.Cause == offload.Missing:
+			err = probe(ctx, s.Store, e.Object, e.Offset+e.Length)
+		default:
+			err = fetch(ctx, s.Store, []part{{extent: e, name: l.File}}, discard)
+		}
 		if err == nil {
-			s.Tier.Withdraw(l.File, l.Index, offload.Damaged)
+			s.Tier.Withdraw(l.File, l.Index, l.Cause)
 		}
 		if isUnusable(err) {
 			return nil
 		}
 		return err
 	})
+}
+
+func (s *session) lossesOf(cause offload.Cause, limit int) []offload.Loss {
+	return slices.DeleteFunc(s.Tier.Losses(limit), func(l offload.Loss) bool { return l.Cause != cause })
 }

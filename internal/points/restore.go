@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/backup"
+	"github.com/firemq/firemq/internal/bucket"
 	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/offload"
 	"github.com/firemq/firemq/internal/vfs"
@@ -18,6 +19,9 @@ type RestoreOptions struct {
 	TakeOver bool
 	// Download also writes the offloaded stream segments, so that the directory needs no bucket.
 	Download bool
+	// Resume continues an interrupted download, and keeps the download after an error unless the point is
+	// unusable.
+	Resume   bool
 	Progress Progress
 }
 
@@ -27,13 +31,25 @@ func (h *History) Restore(ctx context.Context, p *Point, dir string, o RestoreOp
 	if _, indexed := p.files[backup.IndexFile]; indexed && o.Download {
 		written, advice = p.withOffloaded(), advice+", or restore without --download"
 	}
-	return backup.Fill(dir, func(t *backup.Target) error {
-		if err := vfs.CheckSpace(vfs.OS{}, dir, written.Size()); err != nil {
+	var reusable func(name string) bool
+	if o.Resume {
+		reusable = func(name string) bool {
+			_, needed := written.files[name]
+			return needed
+		}
+	}
+	return backup.Refill(dir, reusable, func(t *backup.Target) error {
+		t.KeepOnError = t.Reused > 0
+		if err := vfs.CheckSpace(vfs.OS{}, dir, max(written.Size()-t.Reused, 0)); err != nil {
 			return fmt.Errorf("%w; restore to a larger volume", err)
 		}
 		marker, err := h.checkDataFormat(ctx, p)
+		if err == nil && o.TakeOver {
+			err = explainTakeOver(h.checkWriteAccess(ctx, p))
+		}
 		if err == nil {
 			err = h.Download(ctx, written, vfs.OS{}, t.Path, o.Progress)
+			t.KeepOnError = o.Resume && !isUnusable(err)
 		}
 		if err == nil && written != p {
 			err = writeMarker(t, marker.WithoutIndex())
@@ -51,11 +67,28 @@ func (h *History) Restore(ctx context.Context, p *Point, dir string, o RestoreOp
 		if err != nil {
 			return err
 		}
-		if err := h.takeOver(ctx, p, vfs.OS{}, path); err != nil {
-			return fmt.Errorf("cannot take over: %w; a restore without --take-over only reads the bucket", err)
-		}
-		return nil
+		return explainTakeOver(h.takeOver(ctx, p, vfs.OS{}, path))
 	})
+}
+
+// checkWriteAccess tries the requests of a take-over before the download. Its object belongs to no writer,
+// so it disturbs none.
+func (h *History) checkWriteAccess(ctx context.Context, p *Point) error {
+	key := objectID{sequence: p.ID.Sequence, writer: newWriterID()}.key()
+	err := h.store.Put(ctx, key, bucket.Bytes([]byte{0}))
+	if err != nil {
+		return err
+	}
+	// A take-over needs no deletion, and makes a remaining object subject to the cleanup.
+	_ = h.store.Delete(ctx, key)
+	return h.store.List(ctx, dataDir, key, func(bucket.Object) error { return nil })
+}
+
+func explainTakeOver(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("cannot take over: %w; a restore without --take-over only reads the bucket", err)
 }
 
 func writeMarker(t *backup.Target, marker dataformat.Marker) error {

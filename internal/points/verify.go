@@ -110,7 +110,7 @@ func (h *History) VerifyIndex(ctx context.Context, index *offload.Listing) (prob
 		f := fileOf(segment)
 		for _, e := range f.Extents {
 			if err := objects.check(e); err != nil && !e.lost {
-				problems = append(problems, describeOffloaded(part{e, f.Name}, fmt.Errorf("%s: %w", e.Object, err)))
+				problems = append(problems, describeOffloaded(part{extent: e, name: f.Name}, fmt.Errorf("%s: %w", e.Object, err)))
 			}
 		}
 	}
@@ -130,7 +130,7 @@ type coldParts struct {
 
 func (c *coldParts) add(id *ID, f file) {
 	for _, e := range f.Extents {
-		p := part{e, f.Name}
+		p := part{extent: e, name: f.Name}
 		p.lost = false
 		if e.lost || c.acknowledged[p] {
 			c.acknowledged[p] = true
@@ -190,7 +190,7 @@ func (h *History) walk(ctx context.Context, only *Point, check func(part) error)
 				delete(firstDamaged, c.Name)
 			}
 			for i, e := range c.Extents {
-				err := check(part{e, c.Name})
+				err := check(part{extent: e, name: c.Name})
 				if err == nil {
 					continue
 				}

@@ -23,6 +23,8 @@ const (
 
 // Options configure a Writer.
 type Options struct {
+	RetryTime time.Duration // for the listings and downloads of a cleanup; see bucket.Persist
+
 	Store     bucket.Store
 	Source    backup.Source
 	FS        vfs.FS // of OwnerFile

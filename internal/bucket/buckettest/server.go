@@ -172,6 +172,9 @@ func (s *Server) Created() map[string]time.Time {
 // ServeHTTP implements http.Handler.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	name, key, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
+	if strings.HasPrefix(r.Host, Bucket+".") { // a virtual-hosted address
+		name, key = Bucket, strings.TrimPrefix(r.URL.Path, "/")
+	}
 	serve, counter := s.get, &s.stats.Gets
 	switch {
 	case r.Method == http.MethodPut:

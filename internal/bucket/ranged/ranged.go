@@ -14,7 +14,7 @@ const MaxDownloads = 16
 
 // Getter follows the rules of bucket.Store.
 type Getter interface {
-	// Get passes length bytes from offset on to read. A repeated request calls read again from the
+	// Get passes length bytes from offset on to read. After ErrCorrupt, it may call read again from the
 	// start. A response that ends early is an error of the reader, and never io.EOF.
 	Get(ctx context.Context, key string, offset, length int64, read func(io.Reader) error) error
 }
