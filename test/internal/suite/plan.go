@@ -84,7 +84,7 @@ var rules = []rule{
 	{"make test-previous", "test/previous", "Previous*"},
 	{"make test-previous", "test/oracle", "Previous*"},
 
-	{"peers", "test/oracle", "RandomCombinations"},
+	{"peers", "test/oracle", "RandomCombinations RollingRestart"},
 	{"oracle", "test/oracle", "*"},
 	{"oracle", "server/internal/rabbitconf", "Interop*"},
 
