@@ -93,6 +93,7 @@ func TestBucketKeysAreLive(t *testing.T) {
 	want := BucketOptions{
 		URL: "s3://acme/a", Endpoint: "http://127.0.0.1:1", Credentials: "static", AccessKey: "HUSH4", SecretKey: "HUSH5",
 		Interval: 10 * time.Second, Keep: 24 * time.Hour, Cache: 64 << 20,
+		Addressing: "auto", Timeout: 10 * time.Second, RetryTime: 5 * time.Minute,
 	}
 	if running.Options.Bucket != want || len(restart) != 1 || strings.Contains(fmt.Sprint(changed), "HUSH") {
 		t.Errorf("options %+v, changed %v, restart %v", running.Options.Bucket, changed, restart)

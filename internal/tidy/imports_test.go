@@ -69,7 +69,7 @@ var homes = map[string][]string{
 	"github.com/spf13/cobra":                  {"cmd/firemq"},
 	"github.com/spf13/pflag":                  {"cmd/firemq"},
 	"github.com/pelletier/go-toml/v2":         {"cmd/firemq/internal/rabbitmqadmin", "server"},
-	"golang.org/x/time":                       {"internal/cluster", "internal/flow"},
+	"golang.org/x/time":                       {"cmd/firemq", "internal/cluster", "internal/flow"},
 	"golang.org/x/text":                       {"cmd/firemq/internal/messagefile"},
 	"golang.org/x/term":                       {"cmd/firemq"},
 	"github.com/coreos/go-systemd/v22":        {"cmd/firemq"},
