@@ -45,7 +45,7 @@ func TestScenariosOnAHeldDisk(t *testing.T) {
 // withoutConfirms leaves out what no order is promised for.
 func withoutConfirms(text string) (lines []string) {
 	for line := range strings.SplitSeq(text, "\n") {
-		if !strings.Contains(line, "< confirm ") {
+		if !strings.Contains(line, "< confirm ") && !strings.Contains(line, "< return ") { // a return precedes its confirm
 			lines = append(lines, line)
 		}
 	}
