@@ -70,11 +70,13 @@ func (a *ACLs) List(f acl.Filter) []*acl.ACL {
 }
 
 // Summarize describes the ACLs of a user.
-func (a *ACLs) Summarize(user string) acl.Summary { return a.table.Summarize(user) }
+func (a *ACLs) Summarize(user string) acl.Summary {
+	return a.table.Summarize(a.table.SubjectOf(user, acl.Aliases{}, nil))
+}
 
 // Guard decides one request to the management API, which needs no access to the vhost.
 func (a *ACLs) Guard(user string, remote net.Addr) *ACLGuard {
-	return guard.New(&a.table, (*guardedTopology)(a), user, &ConnInfo{VHost: a.v.name, Remote: remote})
+	return guard.New(&a.table, (*guardedTopology)(a), user, acl.Aliases{}, &ConnInfo{VHost: a.v.name, Remote: remote})
 }
 
 // EnableACLs raises the data format, so that no release which would ignore a Deny can open the data.
@@ -225,7 +227,7 @@ func (a *ACLs) recheckConsumers() {
 	a.b.connMu.Unlock()
 	for _, c := range affected {
 		p, ok := c.peer.(reader)
-		if !ok || a.Summarize(c.User()).Denied == 0 {
+		if !ok || !c.rights.HasDeniedTopics() {
 			continue
 		}
 		p.Post(func() { c.cancelDenied() })

@@ -49,7 +49,7 @@ func TestTableAgreesWithAList(t *testing.T) {
 				}
 				denies = denies || a.Resource == Topic && a.Permission == Deny
 			}
-			got := table.Decide(Subject{"u", netip.MustParseAddr(host)}, Topic, name)
+			got := table.Decide(Subject{User: "u", Host: netip.MustParseAddr(host)}, Topic, name)
 			if got != want || len(table.List(filter)) != matches || table.Len() != len(list) || table.DeniesTopics() != denies {
 				t.Fatalf("%s from %s: %v, want %v; filter %+v; ACLs %v", name, host, got, want, filter, list)
 			}
@@ -73,7 +73,7 @@ func TestHosts(t *testing.T) {
 		table.Add(ACL{Topic, "t", Literal, "User:u", c.host, Read, Allow})
 		table.Add(ACL{Topic, "t", Literal, "User:u", c.host, Write, Deny})
 		client, _ := netip.ParseAddr(c.client)
-		if d := table.Decide(Subject{"u", client}, Topic, "t"); d.Allowed.Has(Read) != c.allow || d.Denied.Has(Write) != c.deny {
+		if d := table.Decide(Subject{User: "u", Host: client}, Topic, "t"); d.Allowed.Has(Read) != c.allow || d.Denied.Has(Write) != c.deny {
 			t.Errorf("%+v: %v", c, d)
 		}
 	}
@@ -82,8 +82,28 @@ func TestHosts(t *testing.T) {
 func TestDecisionDoesNotAllocate(t *testing.T) {
 	var table Table
 	table.Add(ACL{Topic, "or", Prefixed, "User:*", "*", Read, Allow})
-	if n := testing.AllocsPerRun(10, func() { table.Decide(Subject{User: "u"}, Topic, "orders") }); n != 0 {
+	s := table.SubjectOf("u", Aliases{Exact: []string{"CN=u"}, Loose: []string{"v"}}, nil)
+	if n := testing.AllocsPerRun(10, func() { table.Decide(s, Topic, "orders") }); n != 0 {
 		t.Errorf("%v allocations", n)
+	}
+}
+
+func TestLooseNamesGetOnlyDenies(t *testing.T) {
+	var table Table
+	deny := ACL{Topic, "t", Literal, "User:cn=a, o=b", "*", Write, Deny}
+	allow := ACL{Topic, "t", Literal, deny.Principal, "*", Read, Allow}
+	table.Add(deny)
+	table.Add(allow)
+	for _, s := range []Subject{table.SubjectOf("CN=a,O=b", Aliases{}, nil), table.SubjectOf("a", Aliases{Exact: []string{"CN=a,O=b"}}, nil)} {
+		d, summary := table.Decide(s, Topic, "t"), table.Summarize(s)
+		if d != (Decision{Denied: Write.Set()}) || summary.Allow || summary.DeniedByName == 0 || table.AllowsAny(s, Topic, Read) {
+			t.Errorf("%+v: %+v, %+v", s, d, summary)
+		}
+	}
+	table.Remove(deny)
+	table.Remove(allow)
+	if len(table.spellings) != 0 {
+		t.Errorf("an empty table has the spellings %v", table.spellings)
 	}
 }
 
@@ -102,6 +122,9 @@ func TestParseListing(t *testing.T) {
 		{"Current", "# Current", "line 2: the ACL has no resource"},
 		{"(principal", "# (principal", "the text is cut off"},
 		{"Current", "\xff\xfeC\x00", "UTF-16"},
+		{"DENY) ", "DENY) (principal=User:b, host=*, operation=READ, permissionType=ALLOW)", "line 2: a line break is missing"},
+		{"(principal", "ACLs for principal `User:a` (principal", "line 2: a line break is missing"},
+		{"(principal", "# old\r(principal", "line 2: a line break is missing"},
 		{"User:", "Group:", "line 2: invalid principal"},
 		{"host=*", "host=db.example.com", "line 2: invalid host"},
 		{"DESCRIBE_CONFIGS", "ANY", "line 2: invalid operation"},

@@ -1,8 +1,12 @@
 package acl
 
 import (
+	"iter"
 	"net"
 	"net/netip"
+	"slices"
+
+	"github.com/firemq/firemq/internal/tlsnames"
 )
 
 // Subject is the sender of a request.
@@ -11,15 +15,37 @@ type Subject struct {
 	// Host is invalid for a client without an address, such as a local shovel. Its owner can be on any
 	// host, so every Deny applies.
 	Host netip.Addr
+	Aliases
 }
 
-// SubjectOf takes a client's address, which may be nil.
-func SubjectOf(user string, remote net.Addr) Subject {
-	if remote == nil {
-		return Subject{User: user}
+// Aliases are further principals of a user, without their prefix.
+type Aliases struct {
+	Exact []string // all of their ACLs apply
+	Loose []string // only their Denies apply, because they might also name another client
+}
+
+// SubjectOf takes a client's address, which may be nil. The result includes the spellings that the
+// ACLs have for the client's distinguished names, so it is valid until the version changes.
+func (t *Table) SubjectOf(user string, aliases Aliases, remote net.Addr) Subject {
+	s := Subject{User: user, Aliases: aliases}
+	if remote != nil {
+		address, _ := netip.ParseAddrPort(remote.String())
+		s.Host = address.Addr().Unmap().WithZone("")
 	}
-	address, _ := netip.ParseAddrPort(remote.String())
-	return Subject{user, address.Addr().Unmap().WithZone("")}
+	t.mu.RLock()
+	defer t.mu.RUnlock()
+	if len(t.spellings) == 0 {
+		return s
+	}
+	names := slices.Concat([]string{user}, aliases.Exact, aliases.Loose)
+	for _, name := range names {
+		for _, other := range t.spellings[tlsnames.Canonical(name)] {
+			if !slices.Contains(names, other) {
+				s.Loose = append(slices.Clip(s.Loose), other)
+			}
+		}
+	}
+	return s
 }
 
 // Decision has the operations that the ACLs of one resource name. A Deny outranks an Allow.
@@ -46,31 +72,45 @@ func (t *Table) Decide(s Subject, r Resource, name string) Decision {
 
 // decide applies to a prefixed key only the ACLs that cover all names with that prefix.
 func (t *Table) decide(s Subject, key resourceKey) (d Decision) {
-	for _, u := range t.of(s.User) {
-		if u == nil {
-			continue
-		}
-		d.add(u.byResource[key], s.Host)
-		d.add(u.byResource[resourceKey{Wildcard, key.resource, Literal}], s.Host)
-		for length, count := range u.prefixes[:min(len(u.prefixes), len(key.name)+1)] {
-			if count > 0 {
-				d.add(u.byResource[resourceKey{key.name[:length], key.resource, Prefixed}], s.Host)
-			}
+	for u, exact := range t.of(&s) {
+		own := u.decide(key, s.Host)
+		d.Denied |= own.Denied
+		if exact {
+			d.Allowed |= own.Allowed
 		}
 	}
 	return d
 }
 
-func (t *Table) of(user string) [2]*userACLs { return [...]*userACLs{t.users[user], t.users[Wildcard]} }
+func (u *userACLs) decide(key resourceKey, host netip.Addr) (d Decision) {
+	d.add(u.byResource[key], host)
+	d.add(u.byResource[resourceKey{Wildcard, key.resource, Literal}], host)
+	for length, count := range u.prefixes[:min(len(u.prefixes), len(key.name)+1)] {
+		if count > 0 {
+			d.add(u.byResource[resourceKey{key.name[:length], key.resource, Prefixed}], host)
+		}
+	}
+	return d
+}
+
+// of yields the ACLs of each of the subject's principals, and whether their Allows apply.
+func (t *Table) of(s *Subject) iter.Seq2[*userACLs, bool] {
+	return func(yield func(*userACLs, bool) bool) {
+		for i, names := range [...][]string{s.Loose, s.Exact, {s.User, Wildcard}} {
+			for _, name := range names {
+				if u := t.users[name]; u != nil && !yield(u, i > 0) {
+					return
+				}
+			}
+		}
+	}
+}
 
 // AllowsAny reports whether the ACLs admit an operation on at least one name.
 func (t *Table) AllowsAny(s Subject, r Resource, op Operation) bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	for _, u := range t.of(s.User) {
-		if u == nil {
-			continue
-		}
+	for u := range t.of(&s) {
 		for key := range u.byResource {
 			if key.resource != r {
 				continue
@@ -91,22 +131,21 @@ type Summary struct {
 }
 
 // Summarize takes constant time.
-func (t *Table) Summarize(user string) (s Summary) {
+func (t *Table) Summarize(subject Subject) (s Summary) {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	for i, u := range t.of(user) {
-		if u == nil {
-			continue
-		}
+	for u, exact := range t.of(&subject) {
 		s.Exist = true
-		s.Allow = s.Allow || u.allows > 0
+		s.Allow = s.Allow || exact && u.allows > 0
+		var denied Operations
 		for op, count := range u.denials {
 			if count > 0 {
-				s.Denied |= Operation(op).Set()
+				denied |= Operation(op).Set()
 			}
 		}
-		if i == 0 {
-			s.DeniedByName = s.Denied
+		s.Denied |= denied
+		if u != t.users[Wildcard] {
+			s.DeniedByName |= denied
 		}
 	}
 	return s

@@ -18,6 +18,9 @@ func ParseListing(text string) (list []*ACL, err error) {
 	for line := range strings.Lines(strings.TrimPrefix(text, "\ufeff")) {
 		number++
 		line = strings.TrimSpace(line)
+		if hasJoinedLines(line) {
+			return nil, fmt.Errorf("line %d: a line break is missing; list the ACLs again", number)
+		}
 		if line == "" || strings.HasPrefix(line, "#") || strings.HasPrefix(line, "ACLs for principal `") {
 			continue
 		}
@@ -33,6 +36,14 @@ func ParseListing(text string) (list []*ACL, err error) {
 		return nil, fmt.Errorf("line %d: the last resource has no ACL, so the text is cut off; list the ACLs again", number)
 	}
 	return list, nil
+}
+
+// hasJoinedLines finds an ACL that would otherwise be read as part of a name, a heading or a comment.
+func hasJoinedLines(line string) bool {
+	if strings.HasPrefix(line, "#") && !strings.Contains(line, "\r") {
+		return false
+	}
+	return strings.LastIndex(line, "(principal=") > 0 || strings.LastIndex(line, "Current ACLs for resource `") > 0
 }
 
 // parseLine sets either the resource or the other fields. The second completes the ACL.

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+
+	"github.com/firemq/firemq/internal/tlsnames"
 )
 
 // Table has the ACLs of one vhost. The zero value is empty. Any goroutine may use it, and its lock
@@ -17,6 +19,8 @@ type Table struct {
 	mu    sync.RWMutex
 	users map[string]*userACLs // by the principal without its prefix
 	count int
+	// spellings has the keys of users that are distinguished names, by their tlsnames.Canonical form.
+	spellings map[string][]string
 }
 
 // userACLs is never empty.
@@ -53,10 +57,14 @@ func (t *Table) Add(a ACL) bool {
 	}
 	if t.users == nil {
 		t.users = map[string]*userACLs{}
+		t.spellings = map[string][]string{}
 	}
 	if u == nil {
 		u = &userACLs{byResource: map[resourceKey][]*entry{}}
 		t.users[a.user()] = u
+		if name := tlsnames.Canonical(a.user()); name != "" {
+			t.spellings[name] = append(t.spellings[name], a.user())
+		}
 	}
 	network, _ := parseHost(a.Host)
 	u.byResource[a.key()] = append(u.byResource[a.key()], &entry{a, network})
@@ -79,10 +87,19 @@ func (t *Table) Remove(a ACL) bool {
 		delete(u.byResource, key)
 	}
 	if len(u.byResource) == 0 {
-		delete(t.users, a.user())
+		t.removeUser(a.user())
 	}
 	t.account(u, &a, -1)
 	return true
+}
+
+func (t *Table) removeUser(user string) {
+	delete(t.users, user)
+	name := tlsnames.Canonical(user)
+	t.spellings[name] = slices.DeleteFunc(t.spellings[name], func(other string) bool { return other == user })
+	if len(t.spellings[name]) == 0 {
+		delete(t.spellings, name)
+	}
 }
 
 // Has reports whether the table has the ACL.

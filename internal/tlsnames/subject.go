@@ -1,7 +1,8 @@
-// Package tlsnames spells certificate names and cipher suites as RabbitMQ does.
+// Package tlsnames spells certificate names and cipher suites as RabbitMQ and Kafka do.
 package tlsnames
 
 import (
+	"cmp"
 	"crypto/x509"
 	"encoding/asn1"
 	"fmt"
@@ -41,15 +42,18 @@ func parseName(der []byte) (name []attributeSET) {
 
 // DistinguishedName formats a certificate's RawSubject or RawIssuer.
 func DistinguishedName(der []byte) string {
+	return formatName(der, func(a attribute) string {
+		oid := a.Type.String()
+		return cmp.Or(attributeNames[oid], oid) + "=" + escape(a.text())
+	})
+}
+
+func formatName(der []byte, format func(attribute) string) string {
 	var parts []string
 	for _, set := range slices.Backward(parseName(der)) {
 		var pairs []string
 		for _, a := range set {
-			name, ok := attributeNames[a.Type.String()]
-			if !ok {
-				name = a.Type.String()
-			}
-			pairs = append(pairs, name+"="+escape(a.text()))
+			pairs = append(pairs, format(a))
 		}
 		parts = append(parts, strings.Join(pairs, "+"))
 	}

@@ -32,9 +32,15 @@ func (r *Rights) Guard() *guard.Guard {
 	a := &r.acls
 	if version := a.table.Version(); version != a.version {
 		a.version = version
-		a.guard = guard.New(a.table, a.topology, r.user.Name(), r.info)
+		a.guard = guard.New(a.table, a.topology, r.user.Name(), r.user.aliases, r.info)
 	}
 	return a.guard
+}
+
+// HasDeniedTopics reports whether the user has a Deny on a topic. Any goroutine may call it.
+func (r *Rights) HasDeniedTopics() bool {
+	t := r.acls.table
+	return t.Summarize(t.SubjectOf(r.user.Name(), r.user.aliases, nil)).Denied != 0
 }
 
 // Denial returns the error of a Deny that covers op, or nil. The configure right stands for several

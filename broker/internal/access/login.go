@@ -1,7 +1,6 @@
 package access
 
 import (
-	"cmp"
 	"context"
 	"crypto/x509"
 	"errors"
@@ -15,6 +14,8 @@ import (
 
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/internal/base"
+	"github.com/firemq/firemq/internal/acl"
+	"github.com/firemq/firemq/internal/tlsnames"
 )
 
 // Authenticator checks the logins of all protocols. Its methods are safe for any goroutine. Broker
@@ -35,7 +36,10 @@ func NewAuthenticator(o *LoginOptions, users *auth.Store, now func() int64, onLo
 
 // User is the result of a successful login. It is immutable.
 type User struct {
-	user *auth.User
+	user    *auth.User
+	aliases acl.Aliases // of the certificate that has logged in
+	// aclOnly marks a certificate without a user. A later user with its name gives it no rights.
+	aclOnly bool
 }
 
 // Name returns the user's name.
@@ -45,7 +49,7 @@ func (u *User) Name() string { return u.user.Name }
 func (u *User) FromBackend() bool { return u.user.FromBackend() }
 
 // UserOf returns a login for a user that the caller has authenticated.
-func UserOf(u *auth.User) *User { return &User{u} }
+func UserOf(u *auth.User) *User { return &User{user: u} }
 
 // LoginOptions select how clients authenticate. The zero value allows passwords only.
 type LoginOptions struct {
@@ -68,6 +72,10 @@ type LoginOptions struct {
 	// CertificateUsers replaces CertificateUser if it is set. The first name is the user's. The
 	// others are earlier spellings of it, which apply only to stored users.
 	CertificateUsers func(*x509.Certificate) []string
+	// PrincipalRules give a certificate a further name in ACLs. Their type is internal to FireMQ.
+	PrincipalRules tlsnames.Rules
+	// CertificateWithoutUser lets a certificate that has no user connect to Kafka with its ACLs alone.
+	CertificateWithoutUser bool
 
 	// SCRAMListener says that a listener offers SCRAM, so that even a large import derives
 	// credentials.
@@ -155,7 +163,7 @@ func (a *Authenticator) login(l auth.Login, info *base.ConnInfo) (*User, *base.E
 	if e != nil {
 		return nil, e
 	}
-	return &User{u}, nil
+	return &User{user: u}, nil
 }
 
 // authenticateFrom is authenticate with an error of the given kind for a remote loopback user.
@@ -238,24 +246,6 @@ func (a *Authenticator) CertificateUsers(cert *x509.Certificate) []string {
 	}
 	return nil
 }
-
-// LoginExternal is Login for SASL EXTERNAL. cert is the client's verified certificate, or nil. The
-// name is returned for the log even if the login is refused.
-func (a *Authenticator) LoginExternal(cert *x509.Certificate, info *base.ConnInfo) (name string, _ *User, _ *base.Error) {
-	names := a.CertificateUsers(cert)
-	if cmp.Or(names...) == "" {
-		a.countLogin(info.Protocol, false)
-		return "", nil, cmp.Or(a.checkMechanism(info), errNoCertificateName)
-	}
-	u, e := a.login(auth.Login{User: names[0], Aliases: names[1:], Certified: true}, info)
-	if e != nil {
-		return names[0], nil, e
-	}
-	return u.Name(), u, nil
-}
-
-var errNoCertificateName = refuseLogin(base.LoginRefused,
-	errors.New("no user matches the client certificate, which is missing or has no name; check tls.login_from"))
 
 // ServesSCRAM reports whether a listener offers SCRAM; see LoginOptions.SCRAMListener.
 func (a *Authenticator) ServesSCRAM() bool { return a.opt.SCRAMListener }

@@ -41,7 +41,7 @@ type Rights struct {
 
 // Unrestricted is a user without a name that has every permission. It is for the broker's own
 // connections.
-var Unrestricted = &User{new(auth.User)}
+var Unrestricted = &User{user: new(auth.User)}
 
 // Init prepares the rights of a user. Call Load next, unless the user is Unrestricted.
 func (r *Rights) Init(logins *Authenticator, client Client, info *base.ConnInfo, u *User) {
@@ -57,7 +57,7 @@ func (r *Rights) Load() *base.Error {
 	u := r.user.user
 	r.epoch = r.logins.users.Epoch()
 	access, ok := r.logins.users.AccessOf(u, r.info.VHost)
-	if !ok && r.backend == nil && !r.Guard().OpensVHost() {
+	if (!ok || r.user.aclOnly) && r.backend == nil && !r.Guard().OpensVHost() {
 		return r.Refusal(auth.Operation{})
 	}
 	if u.HasExpiry() {
@@ -77,7 +77,7 @@ func (r *Rights) Stop() {
 func (r *Rights) User() *User { return r.user }
 
 // FromStore reports whether the broker stores the user. Any goroutine may call it.
-func (r *Rights) FromStore() bool { return r.user.user.FromStore() }
+func (r *Rights) FromStore() bool { return r.user.user.FromStore() && !r.user.aclOnly }
 
 // CheckProtocol applies auth.KafkaOnlyTag. Any goroutine may call it. Error: NotAllowed.
 func (r *Rights) CheckProtocol() *base.Error { return r.checkProtocol(r.user.user) }
@@ -115,6 +115,8 @@ func (r *Rights) Grants(op auth.Operation) bool {
 	switch {
 	case r.unrestricted:
 		return true
+	case r.user.aclOnly:
+		return false
 	case r.backend != nil:
 		return r.backendAllows(op)
 	}
@@ -187,7 +189,7 @@ func (r *Rights) fillVariables(a *auth.Access) *auth.Access {
 // HasTag reports whether the connection's user has a tag now. Unlike the checks of messages, it
 // sees a change to a stored user at once.
 func (r *Rights) HasTag(tag string) bool {
-	if !r.user.user.FromStore() || r.UsesToken() {
+	if !r.FromStore() || r.UsesToken() {
 		return r.SecretHasTag(tag)
 	}
 	stored, exists := r.logins.users.User(r.user.Name())

@@ -78,14 +78,15 @@ type lastDecision struct {
 }
 
 // New returns nil if no ACL applies to the user.
-func New(table *acl.Table, topology Topology, user string, info *base.ConnInfo) *Guard {
-	summary := table.Summarize(user)
+func New(table *acl.Table, topology Topology, user string, aliases acl.Aliases, info *base.ConnInfo) *Guard {
+	subject := table.SubjectOf(user, aliases, info.Remote)
+	summary := table.Summarize(subject)
 	if !summary.Exist {
 		return nil
 	}
 	return &Guard{
 		table: table, topology: topology, vhost: info.VHost, summary: summary,
-		subject: acl.SubjectOf(user, info.Remote), kafka: info.Protocol == base.ProtocolKafka,
+		subject: subject, kafka: info.Protocol == base.ProtocolKafka,
 	}
 }
 

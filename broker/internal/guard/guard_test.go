@@ -43,7 +43,7 @@ var vhost = routeMap{
 func guardWith(protocol string, permission acl.Permission, op acl.Operation) *Guard {
 	table := new(acl.Table)
 	table.Add(acl.ACL{Resource: acl.Topic, Name: "payroll", Pattern: acl.Literal, Principal: "User:u", Host: "*", Operation: op, Permission: permission})
-	return New(table, vhost, "u", &base.ConnInfo{Protocol: protocol})
+	return New(table, vhost, "u", acl.Aliases{}, &base.ConnInfo{Protocol: protocol})
 }
 
 func TestGuardRefusesOnlyWhatReachesTheTopic(t *testing.T) {
