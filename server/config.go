@@ -261,7 +261,7 @@ var baseSettings = []Setting{
 
 	{
 		Flag: "extensions", Section: "compat", Key: "extensions", Default: "true", kind: boolean,
-		Help:  "honour x-delay on every exchange, and delivery-limit policies and delayed retry on classic queues; false behaves like RabbitMQ",
+		Help:  "honour x-delay on every exchange, cache arguments on queues, and delivery-limit policies and delayed retry on classic queues; false behaves like RabbitMQ",
 		apply: field(func(c *Config) *bool { return &c.Options.NoExtensions }, func(s string) (bool, error) { on, err := parseBool(s); return !on, err }),
 	},
 	{

@@ -11,6 +11,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/forwarded"
+	"github.com/firemq/firemq/internal/tlsnames"
 	"github.com/firemq/firemq/loop"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/kafka"
@@ -25,6 +26,9 @@ type Kafka struct {
 	CertificateLogin bool
 	NoAutoCreate     bool
 	Partitions       int // of a new topic that names no number; 0: 1
+
+	CertificateWithoutUser bool   // see broker.LoginOptions
+	PrincipalMappingRules  string // Kafka's ssl.principal.mapping.rules
 
 	PermissionPrefixes bool // see kafka.Options
 	SuperStreamKeys    bool // see broker.Options
@@ -72,6 +76,11 @@ var (
 	parseMaxVersions = choiceOf("latest", "0.3.0", "0.2.0")
 )
 
+func parseMappingRules(text string) (string, error) {
+	_, err := tlsnames.ParseRules(text)
+	return text, err
+}
+
 var kafkaSettings = []Setting{
 	optionalListener("kafka", "Kafka protocol listener", func(c *Config) *string { return &c.Options.Kafka.Plain.Address }),
 	optionalListener("kafka-tls", "Kafka protocol over TLS", func(c *Config) *string { return &c.Options.Kafka.TLS.Address }),
@@ -99,6 +108,16 @@ var kafkaSettings = []Setting{
 		Flag: "kafka-certificate-login", Section: "kafka", Key: "certificate_login", Default: "false", kind: boolean,
 		Help:  "log Kafka clients without credentials in with their TLS certificate",
 		apply: field(func(c *Config) *bool { return &c.Options.Kafka.CertificateLogin }, parseBool),
+	},
+	{
+		Flag: "kafka-certificate-without-user", Section: "kafka", Key: "certificate_without_user", Default: "false", kind: boolean,
+		Help:  "with kafka.certificate_login, also accept a certificate that has an Allow ACL but no user",
+		apply: field(func(c *Config) *bool { return &c.Options.Kafka.CertificateWithoutUser }, parseBool),
+	},
+	{
+		Flag: "kafka-principal-mapping-rules", Section: "kafka", Key: "principal_mapping_rules", Default: "", Arg: "rules", kind: text,
+		Help:  "derive a certificate's name in ACLs from its subject, like Kafka's ssl.principal.mapping.rules",
+		apply: field(func(c *Config) *string { return &c.Options.Kafka.PrincipalMappingRules }, parseMappingRules),
 	},
 	{
 		Flag: "kafka-permission-prefixes", Section: "kafka", Key: "permission_prefixes", Default: "false", kind: boolean,

@@ -19,6 +19,11 @@ func init() {
 			good: []sample{{"ordinary", ""}, {"all", ""}},
 			bad:  []sample{{"true", "ordinary"}},
 		},
+		"kafka-certificate-without-user": boolSamples,
+		"kafka-principal-mapping-rules": {
+			good: []sample{{"DEFAULT", ""}, {"RULE:^CN=(.*)$/$1/L,DEFAULT", ""}},
+			bad:  []sample{{"RULE:a/b", "rule 1"}},
+		},
 		"kafka-max-versions": {
 			good: []sample{{"0.2.0", ""}, {"0.3.0", ""}},
 			bad:  []sample{{"4.1", "0.2.0"}},

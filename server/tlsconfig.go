@@ -118,6 +118,9 @@ func (o *Options) checkTLS() error {
 // certificate.
 func (c *Config) warnOfCertificateLogin() {
 	o := &c.Options
+	if o.Kafka.CertificateWithoutUser && !o.Kafka.CertificateLogin {
+		c.Warnings = append(c.Warnings, c.place(c.at("kafka-certificate-without-user"))+": the setting has no effect: set --kafka-certificate-login")
+	}
 	fix := "set --tls-client-ca"
 	if o.ClientTLS.CAFile != "" {
 		if o.ClientTLS.Mode != "off" {
