@@ -64,14 +64,18 @@ func (r *request) hasDeniedTopics(vhost string) bool {
 }
 
 // requireNoDeniedTopics guards an action that can reach every topic of the vhost in the path, or of
-// all vhosts. A policy is one: it can route messages into any stream, or change its retention.
+// all vhosts.
 func (r *request) requireNoDeniedTopics(action string) error {
 	for _, vhost := range r.visible() {
 		if r.hasDeniedTopics(vhost) {
-			return notAuthorised(fmt.Sprintf("A user with a Kafka Deny ACL on a topic in vhost '%s' cannot %s; ask an administrator without one", vhost, action))
+			return deniedAction(vhost, action)
 		}
 	}
 	return nil
+}
+
+func deniedAction(vhost, action string) error {
+	return notAuthorised(fmt.Sprintf("A user with a Kafka Deny ACL on a topic in vhost '%s' cannot %s; ask an administrator without one", vhost, action))
 }
 
 // withoutDeniedTopics is requireNoDeniedTopics for a whole handler.

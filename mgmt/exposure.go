@@ -96,7 +96,7 @@ func (r *request) checkScraper() error {
 // checkPolicyChange implements Exposure.LockOperatorPolicies.
 func (r *request) checkPolicyChange(operator bool) error {
 	if !operator || !r.s.opt.LockOperatorPolicies || r.s.onAdminSocket(r.RequestCtx) {
-		return r.requireNoDeniedTopics("change policies")
+		return nil
 	}
 	const reason = "Broker settings disallow editing of operator policies."
 	return failed(fasthttp.StatusMethodNotAllowed, "method_not_allowed", reason).because(reason)

@@ -227,6 +227,8 @@ var findings = map[string]words{
 		"Correct the patterns, or set the same permissions again to confirm them."},
 	"kafka-group-prefix-missing": {api.Note, "user", `The user cannot join Kafka groups that the read pattern names\.`, `.+ without the prefix: 'audit'\.`,
 		"If the user needs such a group, write it as @group:NAME in the pattern."},
+	"kafka-deny-other-protocols": {api.Note, "vhost", `A Kafka Deny ACL also restricts other protocols\.`, `Outside Kafka, .+ The broker refuses: .+`,
+		"If an application needs one of these actions, replace the Deny with one that names only other users."},
 	"kafka-deny-unused": {api.Note, "vhost", `A Kafka Deny ACL may protect nothing\.`, `The broker found that .+`,
 		"Check the output of firemq ctl list kafka-acls, and replace the ACLs that have a mistake."},
 	"kafka-topic-exposed": {api.Warning, "user", `Other protocols give the user access to Kafka topics .+`,

@@ -69,6 +69,7 @@ func (r *request) changeKafkaACLs(action string, change func(*broker.ACLs, []*ac
 	result := api.KafkaACLs{ACLs: []api.KafkaACL{}}
 	if action == "acl.create" {
 		result.Warnings = r.s.aclWarnings(vhost, requested)
+		result.Notes = r.s.denyEffects(vhost, requested)
 	}
 	for _, a := range changed {
 		r.s.opt.Broker.Audit(r.user.Name, r.RemoteAddr(), action, "vhost", vhost, "acl", a.String())

@@ -102,7 +102,7 @@ func TestLikelyMistakesInACLsAreReported(t *testing.T) {
 	c := startKafkaGroups(t, server.Options{})
 	c.want(201, "PUT", "/vhosts/other", nil)
 	correct := denial("*", "write", "topic", "orders")
-	c.responds("POST /kafka/acls/%2F", correct, 200, `"deny"}]}`)
+	c.responds("POST /kafka/acls/%2F", correct, 200, `"deny"}],"notes"`)
 	c.responds("POST /kafka/acls/other", correct, 200, "Kafka clients use the vhost")
 	for want, request := range map[string]object{
 		"neither a pattern": denial("*", "read", "topic", "orders*"),
@@ -113,4 +113,57 @@ func TestLikelyMistakesInACLsAreReported(t *testing.T) {
 		c.responds("POST /kafka/acls/%2F", request, 200, want)
 	}
 	mgmt.CheckFinding(t, get[api.Report](c, "/health/report"), "kafka-deny-unused", "/")
+}
+
+func TestDenyNamesItsEffects(t *testing.T) {
+	c := start(t)
+	c.addUser("app").grant("/", ".*", ".*", ".*")
+	c.addUser("only-acls")
+	c.responds("POST /kafka/acls/%2F", denial("only-acls", "write", "topic", "archive"), 200, `"deny"}]}`)
+	c.responds("POST /kafka/acls/%2F", denial("app", "read", "group", "g"), 200, "affects 'app'. The broker refuses: the denied operations on groups")
+	deny := denial("*", "write", "topic", "archive")
+	c.responds("POST /kafka/acls/%2F", deny, 200, "all users, including 'app', 'guest'.", "dead-letters to the default exchange")
+	mgmt.CheckFinding(t, get[api.Report](c, "/health/report"), "kafka-deny-other-protocols", "/")
+
+	deny["acls"].([]object)[0]["vhost"] = "/"
+	c.responds("POST /check-definitions?strict=true", object{
+		"kafka_acls":  deny["acls"],
+		"users":       []object{{"name": "new", "password": "secret", "tags": ""}},
+		"permissions": []object{{"user": "new", "vhost": "/", "configure": "", "write": ".*", "read": ""}},
+	}, 200, "'app', 'guest', 'new'.")
+}
+
+func TestDenyHoldsForAnotherSpellingOfTheUser(t *testing.T) {
+	c := startKafkaGroups(t, server.Options{})
+	app := c.addUser("EMAILADDRESS=a@b,CN=app", "administrator").grant("/", ".*", ".*", ".*")
+	deny := denial("1.2.840.113549.1.9.1=#1603614062,CN=app", "read", "topic", "orders")
+	c.responds("POST /kafka/acls/%2F", deny, 200, `"deny"}],"notes"`, "affects 'EMAILADDRESS=a@b,CN=app'")
+	app.want(401, "GET", "/queues/%2F/orders-0/messages", nil)
+	app.want(401, "POST", "/backup", nil)
+}
+
+func TestDenyAllowsHarmlessPolicies(t *testing.T) {
+	c := start(t)
+	app := c.addUser("app", "policymaker").grant("/", ".*", ".*", ".*")
+	c.want(200, "POST", "/kafka/acls/%2F", denial("*", "write", "topic", "archive"))
+	policy := func(applyTo, key string, value any) object {
+		return object{"pattern": ".*", "apply-to": applyTo, "definition": object{key: value}}
+	}
+	limit, route := policy("all", "max-length", 5), policy("queues", "dead-letter-exchange", "archive")
+	app.responds("PUT /policies/%2F/p", limit, 201)
+	app.responds("PUT /policies/%2F/p", policy("classic_queues", "max-length-bytes", 5), 204)
+	app.responds("PUT /policies/%2F/p", policy("queues", "max-length-bytes", 5), 401, "can apply to streams")
+	app.responds("PUT /policies/%2F/p", policy("exchanges", "alternate-exchange", "archive"), 401, "has alternate-exchange")
+	app.responds("PUT /policies/%2F/p", route, 401, "has dead-letter-exchange")
+	app.responds("DELETE /policies/%2F/p", nil, 204)
+
+	c.want(201, "PUT", "/policies/%2F/route", route)
+	app.responds("PUT /policies/%2F/route", limit, 401)
+	app.responds("DELETE /policies/%2F/route", nil, 401)
+	app.responds("PUT /policies/%2F/p", limit, 201)
+	app.responds("PUT /policies/%2F/p", policy("all", "max-length", 6), 204)
+	app.responds("PUT /policies/%2F/p", policy("quorum_queues", "max-length", 6), 401, "can override the dead-letter-exchange")
+	app.responds("DELETE /policies/%2F/p", nil, 401)
+	c.want(200, "POST", "/kafka/acls/%2F", denial("app", "read", "topic", "archive"))
+	app.responds("PUT /policies/%2F/q", limit, 401, "can override")
 }

@@ -184,6 +184,8 @@ type Server struct {
 
 	grantFindings  grantFindings
 	groupPositions stats.PositionCache
+
+	checkingPolicy sync.Mutex // held from the check of a policy change against Denies to its end
 }
 
 // Listen binds addr and serves it. Errors are those of the bind.

@@ -74,8 +74,9 @@ func (r *request) putPolicyAs(b body, operator bool) error {
 	if e := update.Put(broker.PolicyDef{VHost: r.vars["vhost"], Operator: operator, Policy: p}); e != nil {
 		return refusal(e)
 	}
-	if e := update.Run(r.review); e != nil {
-		return refusal(e)
+	err = r.runPolicyUpdate(update, p, operator)
+	if err != nil {
+		return err
 	}
 	return r.done(!existed)
 }
@@ -90,8 +91,9 @@ func deletePolicy(operator bool) handler {
 		if e := update.Delete(r.vars["vhost"], r.vars["name"], operator); e != nil {
 			return missing
 		}
-		if e := update.Run(r.review); e != nil {
-			return refusal(e)
+		err = r.runPolicyUpdate(update, nil, operator)
+		if err != nil {
+			return err
 		}
 		return r.done(false)
 	}

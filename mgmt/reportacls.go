@@ -4,8 +4,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/firemq/firemq/internal/acl"
+	"github.com/firemq/firemq/internal/denyeffects"
+	"github.com/firemq/firemq/internal/tlsnames"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -15,15 +18,26 @@ func (s *Server) aclWarnings(vhost string, list []*acl.ACL) (warnings []string) 
 	if len(list) > 0 && vhost != s.opt.KafkaVHost && s.servesKafka() {
 		warnings = append(warnings, fmt.Sprintf("Kafka clients use the vhost '%s', not '%s'", s.opt.KafkaVHost, vhost))
 	}
+	subjects := sync.OnceValue(s.storedSubjects)
 	for i := 0; i < len(list) && len(warnings) < maxWarnings; i++ {
-		if w := s.aclWarning(vhost, list[i]); w != "" && !slices.Contains(warnings, w) {
+		if w := s.aclWarning(vhost, list[i], subjects); w != "" && !slices.Contains(warnings, w) {
 			warnings = append(warnings, w)
 		}
 	}
 	return warnings
 }
 
-func (s *Server) aclWarning(vhost string, a *acl.ACL) string {
+// storedSubjects returns the canonical names of the users that are named after a certificate.
+func (s *Server) storedSubjects() map[string]bool {
+	subjects := map[string]bool{}
+	for _, u := range s.opt.Broker.Users().Users() {
+		subjects[tlsnames.Canonical(u.Name)] = true
+	}
+	delete(subjects, "")
+	return subjects
+}
+
+func (s *Server) aclWarning(vhost string, a *acl.ACL, subjects func() map[string]bool) string {
 	b, user := s.opt.Broker, strings.TrimPrefix(a.Principal, acl.UserPrefix)
 	_, stored := b.Users().User(user)
 	_, exists := b.Queue(vhost, a.Name)
@@ -32,14 +46,18 @@ func (s *Server) aclWarning(vhost string, a *acl.ACL) string {
 	case strings.ContainsAny(a.Name, "*,") && !(literal && a.Name == acl.Wildcard):
 		return fmt.Sprintf("the %s name '%s' is neither a pattern nor a list; use a prefixed ACL without *, or one ACL for each name", a.Pattern, a.Name)
 	case a.Permission == acl.Allow: // its user notices a mistake, and may not have been created yet
-	case !stored && user != acl.Wildcard:
-		return fmt.Sprintf("a Deny names '%s', which is not a stored user", user)
+	case !stored && user != acl.Wildcard && !subjects()[tlsnames.Canonical(user)]:
+		return fmt.Sprintf("a Deny names '%s', which is not a stored user; a certificate must have that subject or mapped name", user)
 	case !a.Resource.Operations().Has(a.Operation) && (a.Resource != acl.Cluster || a.Operation != acl.Delete):
 		return fmt.Sprintf("no request needs %s on a %s", a.Operation, a.Resource)
 	case a.Resource == acl.Topic && literal && exists && b.KafkaTopic(vhost, a.Name) == nil:
 		return fmt.Sprintf("a Deny names '%s', which is a queue or a partition and not a topic", a.Name)
 	}
 	return ""
+}
+
+func (s *Server) denyEffects(vhost string, list []*acl.ACL) []string {
+	return denyeffects.Describe(vhost, list, denyeffects.Users{Store: s.opt.Broker.Users()})
 }
 
 // doubtfulDenies also finds the mistakes that were made with Kafka's tools, which show no warnings.
@@ -51,7 +69,16 @@ func (d *doctor) doubtfulDenies(vhosts []string) {
 		if acls == nil {
 			continue
 		}
-		if warnings := d.s.aclWarnings(vhost, acls.List(denies)); len(warnings) > 0 {
+		list := acls.List(denies)
+		if notes := d.s.denyEffects(vhost, list); len(notes) > 0 {
+			d.find(api.Finding{
+				Severity: api.Note, Code: "kafka-deny-other-protocols", Kind: "vhost", VHost: vhost, Name: vhost,
+				Summary: "A Kafka Deny ACL also restricts other protocols.",
+				Cause:   strings.Join(notes, " "),
+				Action:  "If an application needs one of these actions, replace the Deny with one that names only other users.",
+			})
+		}
+		if warnings := d.s.aclWarnings(vhost, list); len(warnings) > 0 {
 			d.find(api.Finding{
 				Severity: api.Note, Code: "kafka-deny-unused", Kind: "vhost", VHost: vhost, Name: vhost,
 				Summary: "A Kafka Deny ACL may protect nothing.",

@@ -36,7 +36,7 @@ type grantBasis struct {
 // may expect.
 func (d *doctor) kafkaGrants(vhosts []string) {
 	vhost, b := d.s.opt.KafkaVHost, d.s.opt.Broker
-	if !d.administrator || !d.s.servesKafka() || !slices.Contains(vhosts, vhost) {
+	if !d.administrator || !slices.Contains(vhosts, vhost) {
 		return
 	}
 	basis := grantBasis{checked: true, topology: b.TopologyVersion(), users: b.Users().Epoch()}
@@ -53,8 +53,10 @@ func (d *doctor) kafkaGrants(vhosts []string) {
 	defer known.mu.Unlock()
 	if known.basis != basis {
 		fresh := &doctor{s: d.s}
-		fresh.topicGrants(vhost)
-		fresh.exposedTopics(vhost)
+		if d.s.servesKafka() { // a Deny applies without a listener too
+			fresh.topicGrants(vhost)
+			fresh.exposedTopics(vhost)
+		}
 		fresh.doubtfulDenies(b.VHosts())
 		fresh.groupGrants(vhost, groups)
 		known.basis, known.list = basis, fresh.list

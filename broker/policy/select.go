@@ -43,12 +43,16 @@ func (p *Policy) LimitsClassicQueues() bool {
 	return limited && p.targets&p.fits&ClassicQueues != 0
 }
 
-func (p *Policy) covers(t Target, extensions bool) bool {
+// Targets returns the kinds of objects that p can match, with FireMQ's extensions on or off.
+func (p *Policy) Targets(extensions bool) Target {
+	t := p.targets & p.fits
 	if (p.rabbitMQ || !extensions) && p.LimitsClassicQueues() {
 		t &^= ClassicQueues
 	}
-	return p.targets&p.fits&t != 0
+	return t
 }
+
+func (p *Policy) covers(t Target, extensions bool) bool { return p.Targets(extensions)&t != 0 }
 
 // Select is Match with FireMQ's extensions on or off. If the pattern of a policy that might win
 // times out, it returns an error instead of a policy of lower priority.

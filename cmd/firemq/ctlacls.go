@@ -147,6 +147,9 @@ func (x *ctl) sendACLs(path string, list []*acl.ACL) (changed int, _ error) {
 		for _, warning := range result.Warnings {
 			fmt.Fprintln(x.t.err, "warning:", printable(warning))
 		}
+		for _, note := range result.Notes {
+			fmt.Fprintln(x.t.err, "note:", printable(note))
+		}
 		changed += len(result.ACLs)
 	}
 	return changed, nil

@@ -17,4 +17,6 @@ type KafkaACLs struct {
 	ACLs []KafkaACL `json:"acls"`
 	// Warnings describe likely mistakes in new ACLs.
 	Warnings []string `json:"warnings,omitempty"`
+	// Notes name the users and actions that new Denies affect outside Kafka.
+	Notes []string `json:"notes,omitempty"`
 }

@@ -1,7 +1,7 @@
 // Kafka ACLs.
 import { get, path, post } from "./api.js";
 import { anchor, badge, button, card, h, num, table } from "./dom.js";
-import { ask, formDialog } from "./form.js";
+import { ask, dialog, formDialog } from "./form.js";
 import { listPage } from "./list.js";
 
 const ACLS = "/kafka/acls";
@@ -22,6 +22,8 @@ function addDialog(ctx) {
   ], "Create", async ({ vhost, user, ...acl }) => {
     const created = await post(ACLS + path(vhost), { acls: [{ ...acl, principal: `User:${user.replace(/^User:/, "")}` }] });
     ctx.refresh();
+    // A toast would disappear before it can be read.
+    if (created.notes) dialog("Effects outside Kafka", () => h("div", {}, ...created.notes.map((note) => h("p", {}, note))));
     if (created.warnings) return `ACL saved, but ${created.warnings.join(", and ")}.`;
     return created.acls.length > 0 ? "ACL created." : "The ACL already exists.";
   });

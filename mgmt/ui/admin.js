@@ -316,7 +316,7 @@ function definitions(ctx) {
       previewDialog({
         title: `Import ${v.file.name}`, verb: "Import", kind: "primary",
         request: () => ({ method: "POST", where: of(v.vhost), body: v.file }),
-        details: (preview) => preview.import.warnings ?? [],
+        details: (preview) => [...preview.import.warnings ?? [], ...preview.import.notes ?? []],
         done: async () => {
           await ctx.loadVHosts();
           return `${v.file.name} imported.`;

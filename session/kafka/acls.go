@@ -2,11 +2,13 @@ package kafka
 
 import (
 	"cmp"
+	"log/slog"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/acl"
+	"github.com/firemq/firemq/internal/denyeffects"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
 )
 
@@ -105,6 +107,7 @@ func groupByResource(sorted []*acl.ACL) (resources []kmsg.DescribeACLsResponseRe
 func (s *Session) createACLs(r *kmsg.CreateACLsRequest) {
 	denied := s.checkACLChange("create ACLs")
 	result := new(kmsg.CreateACLsResponse)
+	var notes []string
 	s.offload(func() {
 		var valid []*acl.ACL
 		invalid := make([]*wire.Error, len(r.Creations))
@@ -121,11 +124,19 @@ func (s *Session) createACLs(r *kmsg.CreateACLsRequest) {
 			}
 		}
 		failure := s.changeACLs("acl.create", (*broker.ACLs).Create, valid)
+		if failure == nil {
+			notes = denyeffects.Describe(s.conn.VHost(), valid, denyeffects.Users{Store: s.b.Users()})
+		}
 		result.Results = make([]kmsg.CreateACLsResponseResult, len(invalid))
 		for i := range invalid {
 			result.Results[i].ErrorCode, result.Results[i].ErrorMessage = explain(cmp.Or(denied, invalid[i], failure), i)
 		}
-	}, func() { s.respondBuilt(len(r.Creations), result, s.awaitACLs) })
+	}, func() {
+		for _, note := range notes { // Kafka's tools show no message after a success
+			s.peer.Log(slog.LevelWarn, "Deny ACL also restricts other protocols", "effect", note)
+		}
+		s.respondBuilt(len(r.Creations), result, s.awaitACLs)
+	})
 }
 
 // deleteACLs applies each filter to the ACLs from before the request, as Kafka does.

@@ -188,3 +188,13 @@ func TestInteropACLTool(t *testing.T) {
 		{"acls --list", `^Current.*TRANSACTIONAL_ID.*\n(.*ALLOW.*\n){2}\s*$`},
 	})
 }
+
+func TestDenyNamesItsEffects(t *testing.T) {
+	t.Parallel()
+	n := startFireMQ(t)
+	s := newScene(t, n.Addr("kafka"), "archive")
+	s.wantCtl(n, "add-kafka-acl * deny write topic archive", "note: Outside Kafka, a Deny in vhost '/' affects all users, including 'guest'")
+	s.wantCtl(n, "diagnose", "A Kafka Deny ACL also restricts other protocols")
+	s.dial().createACLs(topicACL("app", deny, kmsg.ACLOperationRead, s.name))
+	n.AwaitLog(t, "affects 'app'. The broker refuses: consuming")
+}

@@ -82,7 +82,7 @@ test("a topic's page shows groups and settings, and finds a key in all partition
 });
 
 test("an ACL is created, shown for its user and deleted", async (t) => {
-  await api("PUT", "/users/shop", { password: "secret", tags: "" });
+  await api("PUT", "/users/shop", { password: "secret", tags: "monitoring" });
   const page = await open(t, { hash: "#/admin/acls", expected: [400] });
   await page.getByText("There are no Kafka ACLs.").waitFor();
   await button(page, "New ACL").click();
@@ -96,6 +96,10 @@ test("an ACL is created, shown for its user and deleted", async (t) => {
   await checkPage(page, "kafka-acl-form");
   await field("Host").fill("10.1.0.0/16");
   await button(page, "Create").click();
+  const effects = page.getByRole("dialog", { name: "Effects outside Kafka" });
+  await effects.getByText(/affects 'shop'.* consuming a denied topic/).waitFor();
+  await checkPage(page, "kafka-acl-effects");
+  await effects.getByRole("button", { name: "Close" }).click();
   const row = page.getByRole("row", { name: /User:shop .*deny read topic <b>payroll literal 10.1.0.0\/16/ });
   await row.waitFor();
   await checkPage(page, "kafka-acls");
