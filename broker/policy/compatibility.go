@@ -72,8 +72,11 @@ type Compatibility struct {
 // one of its policies, which may be nil. The result for an empty definition can replace own.
 func (c Compatibility) Resolve(own *Settings, definition table.Table, user, operator *Policy) Settings {
 	s := *own
+	if !c.Extensions {
+		s.followPlugin()
+	}
 	if len(definition) > 0 {
-		s = own.With(definition)
+		s = s.With(definition)
 	}
 	switch {
 	case s.Retry == nil:

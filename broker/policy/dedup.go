@@ -16,6 +16,7 @@ type dedupSettings struct {
 	on        *bool
 	size, ttl int64 // 0: not set
 	by        string
+	plugin    bool // see followPlugin
 }
 
 // readDedup reads what has been checked.
@@ -55,6 +56,25 @@ func (d dedupSettings) with(p dedupSettings) dedupSettings {
 		d.ttl = p.ttl
 	}
 	return d
+}
+
+// pluginKey is the plugin's policy key. A policy with it has RabbitMQ's meaning, so earlier releases
+// can read it. They also stored any value for it.
+const pluginKey = "x-message-deduplication"
+
+func checkPluginKey(definition table.Table) error {
+	if v, ok := definition.Get(pluginKey); ok && !isBool(v) {
+		return invalid("%s is not a valid message deduplication value", term(v))
+	}
+	return nil
+}
+
+// followPlugin ignores the cache arguments, which the plugin has only for exchanges.
+func (s *Settings) followPlugin() {
+	s.dedup.size = 0
+	s.dedup.ttl = 0
+	s.dedup.plugin = true
+	s.Dedup = s.dedup.config()
 }
 
 // config is what the queue remembers. Without a size and a time that is the messages that it holds.

@@ -89,6 +89,8 @@ func (s *Settings) Ignored(args, definition table.Table) (list []string) {
 			add(f.Name, s.whyRetryIgnored(key, f.Value))
 		case argumentOf(f.Name) == nil && key != disconnectedTimeout:
 			add(f.Name, "unknown argument")
+		case s.dedup.plugin && (key == "cache-size" || key == "cache-ttl"):
+			add(f.Name, "RabbitMQ's plugin ignores it on a queue; set the policy key "+key)
 		case alwaysIgnored[key] != "":
 			add(f.Name, alwaysIgnored[key])
 		default:
@@ -122,6 +124,10 @@ func (s *Settings) missingPrerequisite(key string, v table.Value) string {
 	case FederationUpstream, FederationSet, FederationPattern:
 		if s.Type == Stream {
 			return "a stream cannot be federated; federate its exchange"
+		}
+	case pluginKey:
+		if s.Type != Classic {
+			return "applies only to classic queues"
 		}
 	case "cache-size", "cache-ttl", "deduplication-by":
 		if !s.Dedup.On {

@@ -86,6 +86,7 @@ var settings = []setting{
 	{retryJitter, everything, true, anyValue, ""},
 	{delayedRouting, everything, false, isDelayedRouting, "delayed routing: use on-publish or when-due"},
 	{"message-deduplication", queues | Exchanges, false, isBool, "message deduplication value"},
+	{pluginKey, everything, false, anyValue, ""}, // see checkPluginKey
 	{"cache-size", queues | Exchanges, false, between(1, dedup.MaxSize), "cache size"},
 	{"cache-ttl", queues | Exchanges, false, between(1, MaxTTL), "cache TTL"},
 	{"deduplication-by", queues | Exchanges, false, isName, "deduplication key"},
@@ -151,7 +152,7 @@ func New(name string, patternField, definition, priority, applyTo table.Value, o
 // validated adds the checks that a stored policy need not pass.
 func validated(p *Policy, err error) (*Policy, error) {
 	if err == nil {
-		err = cmp.Or(checkFederation(p.Definition), checkRetry(p.Definition))
+		err = cmp.Or(checkFederation(p.Definition), checkRetry(p.Definition), checkPluginKey(p.Definition))
 	}
 	if err != nil {
 		return nil, err
@@ -188,6 +189,8 @@ func build(name string, patternField, definition, priority, applyTo table.Value,
 	if complaints != nil {
 		return nil, &Invalid{Text: strings.Join(complaints, "\n")}
 	}
+	_, p.rabbitMQ = p.Definition.Get(pluginKey)
+	imported = imported || p.rabbitMQ
 	p.fits = everything
 	for _, f := range p.Definition {
 		if imported && (f.Name == "queue-version" || f.Name == "stream-filter-size-bytes" || isRetentionKey(f) || isLocalKey(f)) {
@@ -327,6 +330,10 @@ func (s Settings) With(definition table.Table) Settings {
 		s.ConsumerTimeout = shorter(s.ConsumerTimeout, n)
 	}
 	s.Retry = s.Retry.with(definition, "")
+	if v, ok := definition.Get(pluginKey); ok && s.Type == Classic {
+		s.dedup.on = new(isOn(v)) // the plugin prefers the policy to the argument
+		s.followPlugin()
+	}
 	s.Dedup = s.dedup.with(readDedup(definition.Get)).config()
 	s.DeadLetterExchange = text("dead-letter-exchange", s.DeadLetterExchange)
 	s.DeadLetterKey = text("dead-letter-routing-key", s.DeadLetterKey)

@@ -7,7 +7,7 @@ const OTHER_KEYS = `alternate-exchange cache-size cache-ttl consumer-timeout dea
   max-age message-deduplication queue-leader-locator queue-master-locator queue-mode
   stream-filter-size-bytes stream-max-segment-size-bytes consumer-disconnected-timeout delayed-routing
   federation-upstream federation-upstream-pattern federation-upstream-set cleanup-policy retention-ms segment-ms
-  delete-retention-ms min-compaction-lag-ms max-compaction-lag-ms min-cleanable-dirty-ratio`;
+  delete-retention-ms min-compaction-lag-ms max-compaction-lag-ms min-cleanable-dirty-ratio x-message-deduplication`;
 
 /** @param {boolean} operator */
 export const policyKeys = (operator) => (operator ? OPERATOR_KEYS : `${OPERATOR_KEYS} ${OTHER_KEYS}`).split(/\s+/).sort();

@@ -285,7 +285,8 @@ func (r *Replay) Restore(q *Backlog) (lost int, mark Mark) {
 	case q.mark.Sealed:
 		delivered = q.mark.Highest
 	}
-	if r.summary.pos != 0 && q.dedup.Present {
+	// A checkpoint has the keys of settled messages if the extensions were on when it was written.
+	if (r.summary.pos != 0 || r.UsedCheckpoint()) && q.dedup.Present {
 		q.dropSettledKeys()
 	}
 	restore := func(e queue.Entry) {
