@@ -65,9 +65,7 @@ func newWindow(args table.Table) (*dedup.Window, error) {
 		}
 	}
 	switch v, ok := args.Get("x-cache-persistence"); {
-	case !ok || v.Kind == table.String && v.Str == "memory":
-	case v.Kind == table.String && v.Str == "disk":
-		return nil, &ArgumentError{"Invalid argument, 'x-cache-persistence' must be 'memory': 'disk' is not supported"}
+	case !ok || v.Kind == table.String && (v.Str == "memory" || v.Str == "disk"): // the broker replaces disk
 	default:
 		return nil, &ArgumentError{"Invalid argument, 'x-cache-persistence' must be either 'disk' or 'memory'"}
 	}

@@ -136,7 +136,7 @@ func TestDeduplicationArguments(t *testing.T) {
 		{nil, badSize}, {cacheOf(0), badSize}, {cacheOf(-1), badSize}, {size(table.StringValue("many")), badSize}, {size(table.BoolValue(true)), badSize},
 		{cacheOf(1<<24 + 1), "Invalid argument, 'x-cache-size' must be 16777216 at most"},
 		{with("x-cache-ttl", table.IntValue(0)), badTime}, {with("x-cache-ttl", table.StringValue("1s")), badTime},
-		{with("x-cache-persistence", table.StringValue("disk")), "Invalid argument, 'x-cache-persistence' must be 'memory': 'disk' is not supported"},
+		{with("x-cache-persistence", table.StringValue("disk")), ""},
 		{with("x-cache-persistence", table.StringValue("tape")), "Invalid argument, 'x-cache-persistence' must be either 'disk' or 'memory'"},
 		{with("x-cache-persistence", table.IntValue(1)), "Invalid argument, 'x-cache-persistence' must be either 'disk' or 'memory'"},
 	} {
