@@ -12,7 +12,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/firemq/firemq/internal/jsonobject"
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/server"
 )
 
 // TestImportExports: what RabbitMQ itself has written is taken whole, but for what is said to be skipped.
@@ -350,4 +353,59 @@ func TestImportRabbitMQ(t *testing.T) {
 	}
 	res.Body.Close()
 	c.want(200, "GET", "/queues/v/uploaded", nil)
+}
+
+func TestImportReportsUnreadSections(t *testing.T) {
+	c := start(t)
+	const denies = `[{"vhost": "/", "principal": "User:app", "permission": "deny", "operation": "write", "resource_type": "topic", "resource_name": "t"}]`
+	file := func(members string) json.RawMessage {
+		return json.RawMessage(`{"bindings": [], ` + strings.ReplaceAll(members, "DENIES", denies) + `}`)
+	}
+	for _, path := range []string{"POST /definitions", "POST /definitions/%2F", "POST /check-definitions"} {
+		for members, want := range map[string]string{
+			`"kafka-acls": DENIES`:                            "to the section kafka_acls",
+			`"KafkaACL": [{}]`:                                "to the section kafka_acls",
+			`"kafka": {"rules": DENIES}`:                      "to the section kafka_acls",
+			`"vhosts": [{"name": "/", "kafka_acls": DENIES}]`: "vhosts contains Kafka ACLs",
+			`"kafka_acls": DENIES, "kafka_acls": []`:          "more than once",
+			`"topic-permissions": [{}]`:                       "to the section topic_permissions",
+			`"kafka_acls": [{"vhost": "/", "hosts": "*"}]`:    "unknown field",
+		} {
+			c.responds(path, file(members), 400, want)
+		}
+		for members, want := range map[string]string{`"queue": [{}]`: "did you mean queues?", `"shovels": {}`: "was skipped", `"bindings": []`: "more than once"} {
+			c.responds(path+"?strict=true", file(members), 400, want)
+			c.responds("POST /definitions", file(members), 204)
+		}
+	}
+	c.responds("POST /definitions", file(`"topic_permissions": [{"user": "guest", "vhost": "/", "exchnage": "x"}]`), 400, "rename it to exchange")
+
+	dir := t.TempDir()
+	must.Succeed(t, os.WriteFile(dir+"/a.json", file(`"kafka_acls": DENIES, "kafka_acls": []`), 0o600))
+	c.responds("POST /definitions", json.RawMessage(must.Get(jsonobject.ReadPath(dir, os.ReadFile))(t)), 400, "a.json: the section kafka_acls occurs")
+
+	c.responds("POST /definitions?strict=true", file(`"lavinmq_version": "2.4.0", "kafka_acls": DENIES`), 204)
+	for _, path := range []string{"/definitions", "/definitions/%2F"} {
+		c.responds("POST "+path+"?strict=true", json.RawMessage(c.want(200, "GET", path, nil).body), 204)
+	}
+}
+
+func TestImportFromTheDeduplicationPlugin(t *testing.T) {
+	c, plain := start(t), startWith(t, server.Options{HTTP: "127.0.0.1:0", Ephemeral: true, NoExtensions: true})
+	file := object{
+		"lavinmq_version": "2.4.0",
+		"queues":          []object{{"name": "q", "arguments": object{"x-message-deduplication": true, "x-cache-size": 100}}},
+		"policies":        []object{{"name": "p", "pattern": "^jobs", "definition": object{"x-message-deduplication": true}}},
+	}
+	c.responds("POST /check-definitions/%2F", file, 200, `"warnings":[]`)
+	file["rabbit_version"] = "4.2.5"
+	c.responds("POST /check-definitions/%2F", file, 200, "duplicates of acknowledged messages")
+	plain.responds("POST /check-definitions/%2F", file, 200, `"warnings":[]`)
+
+	exchange := object{"name": "x", "type": "x-message-deduplication", "arguments": object{"x-cache-size": 5, "x-cache-persistence": "disk"}}
+	c.responds("POST /check-definitions/%2F", object{"exchanges": []object{exchange}}, 200, "a restart clears its cache")
+	c.responds("PUT /exchanges/%2F/x", exchange, 201)
+	c.responds("PUT /exchanges/%2F/x", exchange, 204)
+	c.responds("GET /exchanges/%2F/x", nil, 200, `"x-cache-persistence":"memory"`)
+	c.responds("PUT /policies/%2F/p", object{"pattern": "", "definition": object{"x-message-deduplication": 1}}, 400, "not a valid message deduplication")
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/acl"
+	"github.com/firemq/firemq/internal/denyeffects"
 	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/mgmt/api"
 )
@@ -103,6 +104,14 @@ func (m *importer) readACL(b jsonobject.Object) {
 		m.acls = map[string][]*acl.ACL{}
 	}
 	m.acls[vhost] = append(m.acls[vhost], a)
+}
+
+// noteDenies adds no warnings, so that a strict import can have Denies.
+func (m *importer) noteDenies() {
+	users := denyeffects.Users{Store: m.b.Users(), Imported: m.newUsers, Permissions: m.permissions}
+	for _, vhost := range slices.Sorted(maps.Keys(m.acls)) {
+		m.notes = append(m.notes, denyeffects.Describe(vhost, m.acls[vhost], users)...)
+	}
 }
 
 func (m *importer) createACLs() error {

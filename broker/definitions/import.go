@@ -3,6 +3,7 @@ package definitions
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/firemq/firemq/internal/acl"
 	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/internal/linkdef"
+	"github.com/firemq/firemq/internal/misspelt"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/route"
 )
@@ -43,6 +45,7 @@ func Import(b *broker.Broker, document []byte, o ImportOptions) (api.ImportRepor
 	for _, u := range b.Users().Users() {
 		m.users[u.Name] = true
 	}
+	repeated := jsonobject.RepeatedKeys(document)
 	for name, file := range jsonobject.Files(doc) {
 		if name != "" {
 			m.prefix = name + ": "
@@ -50,6 +53,7 @@ func Import(b *broker.Broker, document []byte, o ImportOptions) (api.ImportRepor
 		if err := jsonobject.CheckNames(document, file); err != nil {
 			m.fault("%s", err)
 		}
+		m.checkSections(file, repeated[name])
 		m.read(file)
 	}
 	m.prefix = ""
@@ -58,6 +62,7 @@ func Import(b *broker.Broker, document []byte, o ImportOptions) (api.ImportRepor
 	m.checkQueueLimits()
 	m.skipDanglingBindings()
 	m.skipTopicsWithoutStreams()
+	m.noteDenies()
 	if !m.found && (len(doc) > 0 || len(document) == 0) && doc["limits"] == nil {
 		m.warn("there are no definitions in the file")
 	}
@@ -101,6 +106,7 @@ type importer struct {
 	notes    []string
 	prefix   string // names the current file of a directory in errors and warnings
 	native   bool   // FireMQ exported the current file
+	rabbitMQ bool   // RabbitMQ did
 
 	newUsers    []auth.User
 	passwords   map[int]string // in plain text, by the index in newUsers
@@ -197,6 +203,7 @@ func (m *importer) vhost(b jsonobject.Object, section string) (string, bool) {
 func (m *importer) read(doc jsonobject.Object) {
 	m.native = doc["product_name"] == "FireMQ"
 	version, _ := doc["rabbit_version"].(string)
+	m.rabbitMQ = !m.native && version != ""
 	if source, own := policy.SeriesOf(version), m.b.Compatibility(); source > own {
 		m.notes = append(m.notes, fmt.Sprintf("%sthe definitions are from RabbitMQ %s, but this broker follows %s; "+
 			"start it with --rabbitmq-compatibility %[2]s to keep the priorities, delivery limits and consumer timeouts", m.prefix, source, own))
@@ -388,6 +395,9 @@ func (m *importer) readPermissions(doc jsonobject.Object) {
 		user, vhost, ok := subject(b, "topic_permissions")
 		if !ok {
 			return
+		}
+		if key, ok := misspelt.Meant("exchange", slices.Sorted(maps.Keys(b))); ok && key != "exchange" {
+			m.fault("topic permissions of user '%s' in vhost '%s' have the unknown key %q; rename it to exchange", user, vhost, key)
 		}
 		p := auth.TopicPermission{User: user, VHost: vhost}
 		p.Exchange, _ = b["exchange"].(string)

@@ -63,6 +63,9 @@ func (m *importer) readExchange(b jsonobject.Object) {
 		m.fault("%s", bad.Text)
 		return
 	}
+	if kind == "x-message-deduplication" && stringArgument(b, "x-cache-persistence") == "disk" {
+		m.warn("exchange '%s' in vhost '%s' gets x-cache-persistence=memory instead of disk, so a restart clears its cache", name, vhost)
+	}
 	m.exchanges = append(m.exchanges, inVHost[broker.ExchangeDeclare]{vhost, d})
 }
 
@@ -120,13 +123,17 @@ func (m *importer) readQueue(b jsonobject.Object) {
 		m.warn("queue '%s' in vhost '%s' was skipped, as in RabbitMQ: a %s queue must be durable and not auto-delete", name, vhost, kind)
 		return
 	}
-	_, bad := policy.Parse(d.Args, policy.Properties{Durable: d.Durable, AutoDelete: d.AutoDelete}, fmt.Sprintf("queue '%s' in vhost '%s'", name, vhost))
+	settings, bad := policy.Parse(d.Args, policy.Properties{Durable: d.Durable, AutoDelete: d.AutoDelete}, fmt.Sprintf("queue '%s' in vhost '%s'", name, vhost))
 	if bad != nil {
 		m.fault("queue '%s' in vhost '%s': %s", name, vhost, bad.Text)
 		return
 	}
 	if err := policy.CheckOffloading(d.Args, nil, m.b.HasBucket()); err != nil {
 		m.warn("queue '%s' in vhost '%s' has an argument without effect: %v", name, vhost, err)
+	}
+	if m.rabbitMQ && m.b.Extensions() && settings.Dedup.On && !settings.Dedup.Present {
+		m.warn("queue '%s' in vhost '%s' will also drop duplicates of acknowledged messages, unlike in RabbitMQ; "+
+			"remove x-cache-size and x-cache-ttl, or start the broker with --extensions=false", name, vhost)
 	}
 	m.queues = append(m.queues, inVHost[broker.QueueDeclare]{vhost, d})
 }
