@@ -114,11 +114,16 @@ func (s *Session) offsetsTopicConfigs() (list []config) {
 func (s *Session) searchLog(search timeSearch) {
 	found := search.result
 	ok := s.groups.ReadLog(func(log *offsetlog.Log) {
+		start, end := log.Range()
+		if start == end {
+			// Monitors wait for the record before the end, unless that is 0. A fetch from there is valid.
+			start, end = 0, 0
+		}
 		switch search.timestamp {
 		case earliest, earliestLocal:
-			found.Offset, _ = log.Range()
+			found.Offset = start
 		case latest:
-			_, found.Offset = log.Range()
+			found.Offset = end
 		case highestTimestamp:
 			found.Offset, found.Timestamp = log.Newest()
 		case latestOffloaded, nextToOffload: // there is none

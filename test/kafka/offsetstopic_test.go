@@ -145,3 +145,18 @@ func TestOffsetsTopicAccess(t *testing.T) {
 	s.produce(0, "a")
 	s.equal("records of a stream with the name", values(s.read(0, 0, 1)), "a")
 }
+
+// KMinion is ready when it has read the record before the end offset.
+func TestEmptyOffsetsTopicEndsAtZero(t *testing.T) {
+	t.Parallel()
+	s := newScene(t, startFireMQ(t).Addr("kafka"), "orders")
+	end := func() int64 {
+		return must.Get(s.admin.ListEndOffsets(s.ctx, consumerOffsets))(s)[consumerOffsets][0].Offset
+	}
+	s.equal("end", end(), 0)
+	s.equal("start", must.Get(s.admin.ListStartOffsets(s.ctx, consumerOffsets))(s)[consumerOffsets][0].Offset, 0)
+	monitor := s.client(kgo.ConsumeTopics(consumerOffsets), kgo.ConsumeResetOffset(kgo.NewOffset().At(0)))
+	s.create(1)
+	s.commit(1)
+	s.equal("offset of the first commit", s.poll(monitor, 1)[0].Offset, end()-1)
+}
