@@ -306,11 +306,12 @@ func authenticateUser(c *call) error {
 	if err != nil {
 		return err
 	}
-	_, err = c.request(name, password, "GET", api.Path("whoami"), nil)
-	if r, ok := errors.AsType[*refusal](err); ok && strings.HasPrefix(r.reason, "wrong user or password") {
-		return failed(exitData, "Error: failed to authenticate user \"%s\"\nuser '%s' - invalid credentials", name, name)
-	} else if err != nil && !ok {
+	correct, err := c.checkPassword(name, password)
+	if err != nil {
 		return err
+	}
+	if !correct {
+		return failed(exitData, "Error: failed to authenticate user \"%s\"\nuser '%s' - invalid credentials", name, name)
 	}
 	return c.say("Success")
 }

@@ -66,6 +66,9 @@ func forceAlarm(on bool) func(c *call, node string, match []string) (string, err
 }
 
 func eval(c *call) error {
+	if m := loginCheck.FindStringSubmatch(strings.Join(c.args, " ")); m != nil { // a password can have spaces
+		return c.evaluate(checkLogin, m)
+	}
 	var text strings.Builder
 	for _, a := range c.args {
 		text.WriteString(strings.Join(strings.Fields(a), ""))
@@ -73,22 +76,27 @@ func eval(c *call) error {
 	expression := strings.TrimSuffix(text.String(), ".")
 	for i := range expressions {
 		if m := expressions[i].pattern.FindStringSubmatch(expression); m != nil {
-			node, err := c.nodeName()
-			if err != nil {
-				return err
-			}
-			term, err := expressions[i].run(c, node, m)
-			if err != nil {
-				return err
-			}
-			f := fields{"result": "ok", "node": node}
-			if term != "ok" {
-				f["value"] = term
-			}
-			return c.result(term, f)
+			return c.evaluate(expressions[i].run, m)
 		}
 	}
 	return failed(exitUnavailable, "FireMQ has no Erlang runtime: eval supports only node(), nodes(), rabbit:is_running(), "+
 		"rabbit:is_booted(), rabbit_nodes:reached_target_cluster_size(), Docker's sample health check, "+
+		"rabbit_access_control:check_user_pass_login, "+
 		"rabbit_alarm:set_alarm and clear_alarm for memory and disk, and exit(PID, kill) of a connection")
+}
+
+func (c *call) evaluate(run func(c *call, node string, match []string) (string, error), match []string) error {
+	node, err := c.nodeName()
+	if err != nil {
+		return err
+	}
+	term, err := run(c, node, match)
+	if err != nil {
+		return err
+	}
+	f := fields{"result": "ok", "node": node}
+	if term != "ok" {
+		f["value"] = term
+	}
+	return c.result(term, f)
 }

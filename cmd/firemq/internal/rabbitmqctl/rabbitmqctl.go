@@ -360,7 +360,7 @@ func status(err error) int {
 
 // request asks the API as a user.
 func (c *call) request(user, pass, method, path string, body any) ([]byte, error) {
-	r := apiclient.Request{Method: method, Path: path, Body: body, Login: c.command.name == "authenticate_user"}
+	r := apiclient.Request{Method: method, Path: path, Body: body}
 	if reason, ok := c.options["reason"]; ok {
 		r.Header = http.Header{"X-Reason": {reason}}
 	}

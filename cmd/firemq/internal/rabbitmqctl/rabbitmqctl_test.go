@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -334,5 +335,23 @@ func TestConnections(t *testing.T) {
 	}
 	if r := <-done; r.status != 0 {
 		t.Errorf("%+v", r)
+	}
+}
+
+func TestPuppetChecksPasswords(t *testing.T) {
+	_, run, _ := start(t)
+	run("rabbitmqctl", "", "add_user", "dan", `a "b"\é`)
+	for password, want := range map[string]string{
+		`a \"b\"\\é`: "{ok,", `\141\s\x22\x{62}\"\\\é`: "{ok,", `a\"b\"\\é`: "{refused,", "": "{refused,",
+	} {
+		got := run("rabbitmqctl", "", "eval", `rabbit_access_control:check_user_pass_login(list_to_binary("dan"), list_to_binary("`+password+`")).`)
+		if got.status != 0 || !strings.HasPrefix(got.out, want) {
+			t.Errorf("%s: %+v, want %s", password, got, want)
+		}
+	}
+	for i := range 60 { // enough to be throttled
+		if got := run("rabbitmqctl", "", "authenticate_user", "dan", strconv.Itoa(i)); got.status == 0 {
+			t.Fatalf("wrong password %d: %+v", i, got)
+		}
 	}
 }
