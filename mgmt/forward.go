@@ -144,7 +144,7 @@ func (s *Server) needsLeader(c *fasthttp.RequestCtx) bool {
 		return true // a newer leader may know an unknown path
 	}
 	// Tools take the leader's name from /api/overview and then ask for that node's details.
-	node := vars["node"]
+	node := s.resolveNode(vars["node"])
 	return node != "" && c.IsGet() && node != s.opt.Node && tunnelOf(c) == nil &&
 		node == nodePrefix+s.opt.Cluster.Status().Leader
 }

@@ -242,3 +242,15 @@ func TestMigrationAcceptsIrregularEntries(t *testing.T) {
 	c.want(404, "GET", "/queues/%2F/d", nil)
 	c.as("u", "").want(401, "GET", "/whoami", nil)
 }
+
+func TestNamesThatAutomationExpects(t *testing.T) {
+	c := start(t)
+	c.responds("GET /feature-flags", nil, 200, `"maintenance_mode_status"`)
+	c.responds("PUT /feature-flags/feature_flags_v2/enable", object{}, 204)
+	node := get[object](c, "/overview")["node"].(string)
+	for _, name := range []string{strings.Replace(node, "firemq@", "rabbit@", 1), "rabbit@localhost"} {
+		c.responds("GET /nodes/"+name, nil, 200, node, `"mem_alarm":false`)
+		c.responds("GET /healthchecks/node/"+name, nil, 200, `"ok"`)
+	}
+	c.responds("GET /nodes/rabbit@elsewhere", nil, 404)
+}

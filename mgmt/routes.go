@@ -242,6 +242,9 @@ func (r *request) check(segments []string) error {
 	if e == nil {
 		return missing
 	}
+	if node, ok := vars["node"]; ok {
+		vars["node"] = r.s.resolveNode(node)
+	}
 	r.vars, r.path, r.local = vars, e.path, e.local
 	if e.preview {
 		r.Response.Header.Set(api.PreviewHeader, "true")
