@@ -21,8 +21,6 @@ const (
 	lowDiskMargin = 1 << 30
 	// cacheShare limits the cache for cold reads to this part of the memory limit.
 	cacheShare = 16
-	// finalPointTimeout bounds the wait for the last restore point of a standalone broker.
-	finalPointTimeout = 3 * time.Second
 )
 
 // continuousBackup connects the instances of a Server to its bucket, and implements mgmt.Bucket. It
@@ -91,31 +89,6 @@ func (c *continuousBackup) diskShortage() int64 {
 func (c *continuousBackup) diskLow() bool {
 	r := c.s.Resources()
 	return r.DiskAlarm || r.DiskFree < r.DiskFreeLimit+lowDiskMargin
-}
-
-// writeFinalPoint follows the last client. In a cluster, the next leader writes that point.
-func (c *continuousBackup) writeFinalPoint(ctx context.Context) {
-	if c == nil || c.s.member != nil {
-		return
-	}
-	status := c.Status()
-	if status.State == api.BucketGuest {
-		return
-	}
-	const missed = "no final restore point was written; the next start uploads the remaining changes"
-	if status.Error != "" {
-		c.s.part("bucket").Warn(missed, "error", status.Error)
-		return
-	}
-	timeout := finalPointTimeout
-	if deadline, ok := ctx.Deadline(); ok {
-		timeout = min(timeout, time.Until(deadline)/3) // the disk needs the rest
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	if err := c.writer().Flush(ctx); err != nil {
-		c.s.part("bucket").Warn(missed, "error", err)
-	}
 }
 
 func (c *continuousBackup) writer() *points.Writer { return c.s.current.Load().points.Load() }

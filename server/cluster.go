@@ -92,6 +92,22 @@ func (m *member) start() {
 	})
 }
 
+// leave begins a shutdown. It hands over leadership and closes this node's clients.
+func (m *member) leave(ctx context.Context) {
+	s := m.s
+	m.stopping.Store(true)
+	s.current.Load().saveBeforeHandover(ctx)
+	final := s.bucket.awaitFinalPoint(ctx)
+	s.Broker().BeginHandover() // before the links return their messages
+	s.links.Stop()
+	m.Resign(ctx)
+	m.closeOwnClients(ctx)
+	// If the successors began to stop during the handover, they would have to wait for an election.
+	if view := m.Status(); !final && view.Leader == view.Self && s.bucket.awaitFinalPoint(ctx) {
+		m.Resign(ctx)
+	}
+}
+
 // close leaves the standby as the current instance.
 func (m *member) close() error {
 	close(m.quit)
@@ -175,6 +191,7 @@ func (m *member) lead(t *cluster.Term) error {
 		in.clients.disconnect(ctx)
 	}
 	links.Wait()
+	t.IfFinal(in.flushPoints)
 	t.HandoverState = in.broker.HandoverState()
 	return errors.Join(err, in.close())
 }

@@ -389,14 +389,9 @@ func (s *Server) shutdown(ctx context.Context) error {
 	defer s.flushSpans(ctx)
 	s.loop.CloseListeners()
 	if s.member != nil {
-		s.member.stopping.Store(true)
-		s.current.Load().saveBeforeHandover(ctx)
-		s.Broker().BeginHandover() // before the links return their messages
-	}
-	s.links.Stop()
-	if s.member != nil {
-		s.member.Resign(ctx)
-		s.member.closeOwnClients(ctx)
+		s.member.leave(ctx)
+	} else {
+		s.links.Stop()
 	}
 	s.Broker().Hurry() // requests over HTTP may wait for the disk
 	if s.http != nil {

@@ -31,12 +31,14 @@ type availability struct {
 	Stopping  bool `json:"stopping,omitempty"`
 	Drained   bool `json:"drained,omitempty"`
 	Preferred bool `json:"preferred,omitempty"` // by its own settings, and it has not yielded
+
+	AwaitsFinal bool `json:"awaits_final,omitempty"` // see AwaitFinalTerm
 }
 
 func (n *Node) availability() availability {
 	return availability{
 		Serving: n.acceptor() != nil, Stopping: n.stopping.Load(), Drained: n.drained.Load(),
-		Preferred: n.cfg.PreferredLeader == n.cfg.Name && !n.yielded.Load(),
+		Preferred: n.cfg.PreferredLeader == n.cfg.Name && !n.yielded.Load(), AwaitsFinal: n.awaitsFinal.Load(),
 	}
 }
 
@@ -85,8 +87,8 @@ func (n *Node) Revive() {
 	n.yielded.Store(false)
 }
 
-// Resign retires the broker and hands over leadership, unless ctx ends first. The node does not run
-// a broker again.
+// Resign retires the broker and hands over leadership, unless ctx ends first. The node does not serve
+// clients again.
 func (n *Node) Resign(ctx context.Context) {
 	n.stopping.Store(true)
 	if t := n.term.Load(); t != nil {
@@ -102,7 +104,10 @@ func (n *Node) Resign(ctx context.Context) {
 	// The successor may need this node's vote, so wait until it is elected.
 	for handing := v.leader == n.cfg.Name; handing && (v.leader == n.cfg.Name || v.leader == ""); v = n.currentView() {
 		if v.leader != "" {
-			n.call(ctx, func(c *core) { handing = c.handOver(n.reachable()) || c.raw.BasicStatus().Lead != c.id })
+			n.call(ctx, func(c *core) {
+				// After a final term, a successor would confirm further messages with this node's vote.
+				handing = !n.ending && (c.handOver(n.reachable()) || c.raw.BasicStatus().Lead != c.id)
+			})
 		}
 		if !sleep(ctx, leaderPoll) {
 			return

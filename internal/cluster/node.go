@@ -68,6 +68,7 @@ type Node struct {
 	listening  time.Time // set by Start
 
 	leadership
+	finalTerms
 	forwarding
 	timeouts
 	term          atomic.Pointer[Term]
@@ -293,6 +294,7 @@ func (n *Node) run(c *core) (err error) {
 			n.watchCommits(c)
 			reachable := withoutDiverged(reports, n.cfg.Name)
 			n.reviewClaims(c, reachable)
+			n.reviewEnding(c, reachable)
 			c.reconcile(reachable, n.cfg.defaultVersion())
 			n.capacity.Store(newCapacity(c.applied.Membership, reachable, tailStep))
 			n.publishProgress(c, reachable)

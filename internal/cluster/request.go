@@ -21,6 +21,7 @@ const (
 	opCloseClients  = "close_clients"  // close the clients that the sender forwards
 	opHandoverState = "handover_state" // keep State for the term after Term
 	opAdd           = "add"            // add Node at Address to the cluster
+	opFinalOutcome  = "final_outcome"  // the final term Term has ended at Index, with Failure unless that is empty
 )
 
 type request struct {
@@ -29,6 +30,8 @@ type request struct {
 	Node    string `json:"node,omitempty"`
 	Address string `json:"address,omitempty"`
 	State   []byte `json:"state,omitempty"`
+	Index   uint64 `json:"index,omitempty"`
+	Failure string `json:"failure,omitempty"`
 }
 
 // response is the result of a request, and an error unless Text is empty.
@@ -106,6 +109,8 @@ func (n *Node) execute(ctx context.Context, q request, from string) error {
 		n.closeClientsOf(from)
 	case opHandoverState:
 		n.handoverState.Store(&q)
+	case opFinalOutcome:
+		n.outcome.Store(&q)
 	default:
 		return fmt.Errorf("unknown peer request %q; upgrade node %s", q.Op, n.cfg.Name)
 	}

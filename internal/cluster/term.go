@@ -33,6 +33,9 @@ type Term struct {
 	clients      atomic.Pointer[Clients]
 	onServe      func()
 	ended        chan struct{} // closed when Config.Lead has returned
+
+	final   atomic.Pointer[finalWork] // nil unless the cluster stops with this term
+	outcome *request                  // set by IfFinal
 }
 
 // Clients is the broker's side of forwarding.
@@ -78,10 +81,10 @@ func (n *Node) acceptor() *Clients {
 // maybeLead starts a broker if this node has become the leader. It runs on the Raft goroutine.
 func (n *Node) maybeLead(c *core) {
 	n.reviewPlacement(c)
-	if n.term.Load() != nil || n.stopping.Load() || c.applied.Membership.Converting || time.Now().Before(n.nextLead) {
+	if n.term.Load() != nil || !n.mayOpenBroker(c) || c.applied.Membership.Converting || time.Now().Before(n.nextLead) {
 		return
 	}
-	if n.drained.Load() && n.passOn(c) {
+	if n.drained.Load() && !n.ending && n.passOn(c) {
 		return
 	}
 	l := c.acquire()
@@ -102,7 +105,9 @@ func (n *Node) maybeLead(c *core) {
 	}
 	n.yielded.Store(false)
 	n.term.Store(t)
-	if n.stopping.Load() { // Resign may not have seen t
+	if n.ending {
+		t.makeFinal()
+	} else if n.stopping.Load() { // Resign may not have seen t
 		t.retire()
 	}
 	n.running.Go(func() {
@@ -110,6 +115,7 @@ func (n *Node) maybeLead(c *core) {
 		if err := n.cfg.Lead(t); err != nil && t.Lost.Err() == nil {
 			n.cfg.Log.Error("cannot run the broker on this node; handing over leadership", "error", err)
 		}
+		n.sendOutcome(t)
 		n.sendHandoverState(t)
 		n.call(n.ctx, func(c *core) { n.endTerm(c, t, l) })
 	})
@@ -134,7 +140,8 @@ func (n *Node) sendHandoverState(t *Term) {
 	}
 }
 
-// endTerm transfers leadership after the broker has stopped, unless it is lost already.
+// endTerm transfers leadership after the broker has stopped, unless it is lost already or the term
+// was final.
 func (n *Node) endTerm(c *core, t *Term, l *lease) {
 	n.term.Store(nil)
 	if c.lease != l {
@@ -142,6 +149,9 @@ func (n *Node) endTerm(c *core, t *Term, l *lease) {
 		return
 	}
 	c.revoke()
+	if t.outcome != nil {
+		return
+	}
 	if t.successor.ID != 0 {
 		c.raw.TransferLeader(t.successor.ID)
 	} else {
