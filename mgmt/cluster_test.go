@@ -331,6 +331,8 @@ func TestClusterHealth(t *testing.T) {
 	m.responds("GET /health/checks/alarms", nil, 503, "firemq@c")
 	m.responds("GET /health/checks/local-alarms", nil, 200)
 	m.change(func() { c.Bucket = "s3://acme/mq" })
+	m.change(func() { c.BucketError = "denied" })
+	m.finding("cluster-node-bucket-failing", "firemq@c")
 	for _, code := range []string{"node-behind", "node-damaged", "node-recovered", "disk-alarm", "mixed-versions", "mixed-compatibility", "mixed-buckets"} {
 		m.finding("cluster-"+code, "firemq@c")
 	}

@@ -84,6 +84,8 @@ var findings = map[string]words{
 		"List all members in its --cluster-peers, and restart it."},
 	"cluster-mixed-compatibility": {api.Warning, "node", `The node follows another RabbitMQ release .+`, `It follows 4\.3, and the leader follows 4\.2\. .+`,
 		"Give all nodes the same --rabbitmq-compatibility."},
+	"cluster-node-bucket-failing": {api.Warning, "node", `The node cannot access the bucket\.`, `Its last test failed: denied\. .+`,
+		"Correct that node's bucket settings or network. It tests again every minute, and when SIGHUP reloads its keys."},
 	"cluster-mixed-buckets": {api.Warning, "node", `The node and the leader differ .+`, `It has s3://acme/mq, and the leader has no bucket\. .+`,
 		"Give all nodes the same --bucket."},
 	"cluster-mixed-versions": {api.Note, "node", `The node's version differs .+`, `It runs 2, .+`, "Complete the rolling upgrade."},

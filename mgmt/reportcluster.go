@@ -170,6 +170,12 @@ func (d *doctor) cluster() {
 					cmp.Or(n.Bucket, "no bucket"), cmp.Or(ownBucket, "no bucket")),
 				"Give all nodes the same --bucket.")
 		}
+		if n.BucketError != "" && n.Name != c.Self {
+			found(api.Warning, "cluster-node-bucket-failing", "The node cannot access the bucket.",
+				fmt.Sprintf("Its last test failed: %s. As the leader, it could not write restore points or read offloaded segments.",
+					strings.TrimSuffix(n.BucketError, ".")),
+				"Correct that node's bucket settings or network. It tests again every minute, and when SIGHUP reloads its keys.")
+		}
 		if n.Version != "" && n.Version != d.s.opt.Version {
 			found(api.Note, "cluster-mixed-versions", "The node's version differs from the leader's.",
 				fmt.Sprintf("It runs %s, and the leader runs %s.", n.Version, d.s.opt.Version), "Complete the rolling upgrade.")

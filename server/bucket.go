@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	"github.com/firemq/firemq/internal/backup"
@@ -29,6 +30,9 @@ type continuousBackup struct {
 	s              *Server
 	client         *bucket.Client
 	interval, keep time.Duration
+
+	accessError atomic.Value  // a string, which only watchAccess changes
+	reloaded    chan struct{} // holds one token
 }
 
 // openContinuousBackup makes no request.
@@ -43,6 +47,7 @@ func openContinuousBackup(s *Server) (*continuousBackup, error) {
 	}
 	return &continuousBackup{
 		s: s, client: client, interval: cmp.Or(o.Interval, 10*time.Second), keep: cmp.Or(o.Keep, 24*time.Hour),
+		reloaded: make(chan struct{}, 1),
 	}, nil
 }
 

@@ -78,7 +78,12 @@ func (m *member) start() {
 	m.syncStandby()
 	m.kafkaNodes.update(m.Status())
 	m.Start()
+	ctx, cancel := context.WithCancel(context.Background())
+	if m.s.bucket != nil {
+		m.running.Go(func() { m.s.bucket.watchAccess(ctx) })
+	}
 	m.running.Go(func() {
+		defer cancel()
 		for ticker := time.NewTicker(clusterPoll); ; {
 			select {
 			case <-m.quit:

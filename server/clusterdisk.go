@@ -75,6 +75,7 @@ func (m *member) resources() status.Resources {
 	}
 	own.Compatibility = m.s.opt.Compatibility.String()
 	own.Bucket = m.s.opt.Bucket.URL
+	own.BucketError = m.s.bucket.accessFailure()
 	for _, c := range m.s.nodeCertificates() {
 		if end := c.NotAfter.Unix(); own.CertificateExpiry == 0 || end < own.CertificateExpiry {
 			own.CertificateStart, own.CertificateExpiry = c.NotBefore.Unix(), end

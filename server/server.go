@@ -279,7 +279,7 @@ func (s *Server) Reload(o Options) {
 	s.loop.SetMaxConns(o.MaxConnections)
 	s.alarms.setLimits(o.MemoryLimit, o.DiskFreeLimit)
 	if s.bucket != nil {
-		s.bucket.client.SetKeys(o.Bucket.AccessKey, o.Bucket.SecretKey, o.Bucket.SessionToken)
+		s.bucket.reload(o.Bucket)
 	}
 	s.configureBroker()
 }

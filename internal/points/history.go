@@ -233,3 +233,10 @@ func putPoint(ctx context.Context, store bucket.Store, id ID, known claims, prev
 	body := bucket.Bytes(d.encode())
 	return body.Size, store.Put(ctx, d.Key, body)
 }
+
+// Ping tests the access to a prefix with one request. It lists the points after the highest possible
+// sequence, so the response is empty.
+func Ping(ctx context.Context, store bucket.Store) error {
+	_, err := listFrom(ctx, store, 1<<sequenceBits)
+	return err
+}

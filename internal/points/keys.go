@@ -19,6 +19,7 @@ const (
 	shownTimeLayout = "2006-01-02T15:04:05.000Z07:00"
 
 	writerIDBytes = 6
+	sequenceBits  = 49
 )
 
 // ID names a point. Its key has all fields, so a listing alone says what can be restored.
@@ -84,7 +85,7 @@ func sortable(sequence int64) string { return fmt.Sprintf("%015d", sequence) }
 
 // number returns another value than the text's if that is invalid, or so large that sums could overflow.
 func number(text string) int64 {
-	n, _ := strconv.ParseUint(text, 10, 49)
+	n, _ := strconv.ParseUint(text, 10, sequenceBits)
 	return int64(n)
 }
 

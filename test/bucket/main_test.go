@@ -70,6 +70,19 @@ func status(t testing.TB, b *brokertest.Broker) (s api.BucketStatus) {
 	return s
 }
 
+// findings returns the names of the objects that have a finding with this code.
+func findings(t testing.TB, b *brokertest.Broker, code string) (names []string) {
+	t.Helper()
+	var report api.Report
+	b.API.Get(t, "/api/health/report", &report)
+	for _, f := range report.Findings {
+		if f.Code == code {
+			names = append(names, f.Name)
+		}
+	}
+	return names
+}
+
 // syncPoint writes a point, and checks that b is the only writer.
 func syncPoint(t testing.TB, b *brokertest.Broker) api.BucketStatus {
 	t.Helper()

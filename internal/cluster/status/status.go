@@ -133,6 +133,8 @@ type Resources struct {
 	Compatibility string `json:"rabbitmq_compatibility,omitempty"`
 	// The URL to which the node backs up while it leads.
 	Bucket string `json:"bucket,omitempty"`
+	// Why the node's last test of its access to the bucket failed. Only followers test it.
+	BucketError string `json:"bucket_error,omitempty"`
 
 	// The validity of the node's TLS certificate that expires first, in Unix seconds; 0 without one.
 	CertificateStart  int64 `json:"certificate_start,omitempty"`
