@@ -32,6 +32,11 @@ const (
 	timerKinds
 )
 
+// deletesUnused reports whether the timer deletes a queue or an exchange.
+func (k timerKind) deletesUnused() bool {
+	return k == idleLease || k == queueVacancy || k == exchangeVacancy
+}
+
 type timerKey struct {
 	q    *Queue
 	kind timerKind
@@ -91,6 +96,9 @@ func (t *queueTimers) fire() {
 		it, ok := t.schedule.PopDue(turn.now, turn.mono)
 		if !ok {
 			return
+		}
+		if it.kind.deletesUnused() && t.b.ExpiryDisabled() {
+			continue
 		}
 		switch it.kind {
 		case headExpiry:

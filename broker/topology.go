@@ -400,7 +400,9 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 	if len(s.Definition) == 0 {
 		q.own = &s.Settings // identical, so keep one copy
 	}
-	q.sm.Init(s.Config)
+	cfg := s.Config
+	cfg.NoExpiry = b.ExpiryDisabled()
+	q.sm.Init(cfg)
 	q.sm.Halt(q.Paused())
 	if s.Type == policy.Stream {
 		q.initStream()

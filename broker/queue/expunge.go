@@ -22,7 +22,7 @@ func (q *Queue) noteExpiry(e *Entry) {
 
 // nextExpunge is when expunge has something to do, 0: not that one knows.
 func (q *Queue) nextExpunge() int64 {
-	if q.soonest == 0 || !q.cfg.ExpireAnywhere {
+	if q.soonest == 0 || !q.cfg.ExpireAnywhere || q.cfg.NoExpiry {
 		return 0
 	}
 	return max(q.soonest, q.resume)

@@ -77,6 +77,8 @@ type Config struct {
 	SingleActive bool // x-single-active-consumer
 	// ExpireAnywhere lets messages expire behind others that stay (x-expire-anywhere).
 	ExpireAnywhere bool
+	// NoExpiry keeps messages beyond their Entry.Expiry, which is still set. It is fixed at New.
+	NoExpiry bool
 	// Fleeting: nothing becomes of messages that expire, and the MessageTTL is 0. One that nobody takes at once then
 	// leaves at once, even behind others that stay, as in RabbitMQ.
 	Fleeting bool
@@ -390,7 +392,7 @@ func (q *Queue) arrives() bool {
 // beside them and nothing to wait behind: it would be the head of an empty queue, and die there at once.
 func (q *Queue) strands(e *Entry, now int64, out *Effects) bool {
 	n := uint64(q.ready.n)
-	if !e.expired(now) || q.consumers.haveRoom(n+1) || !q.consumers.haveRoom(n) {
+	if !q.expired(e, now) || q.consumers.haveRoom(n+1) || !q.consumers.haveRoom(n) {
 		return false
 	}
 	reason, _ := q.doom(e, now)
@@ -405,7 +407,7 @@ func (q *Queue) strands(e *Entry, now int64, out *Effects) bool {
 // head of the queue. See Config.Fleeting and Config.ExpireAnywhere.
 func (q *Queue) fleets(e *Entry, now int64, out *Effects) bool {
 	skipsQueue := q.cfg.Fleeting || q.cfg.ExpireAnywhere && q.ready.n > 0
-	if !skipsQueue || !e.expired(now) {
+	if !skipsQueue || !q.expired(e, now) {
 		return false
 	}
 	q.offer()
@@ -426,7 +428,7 @@ func (q *Queue) doom(e *Entry, now int64) (Reason, bool) {
 	if q.cfg.Overflow == DropHead && (q.cfg.MaxLength == 0 || q.cfg.MaxBytes >= 0 && int64(e.Size) > q.cfg.MaxBytes) {
 		return MaxLen, true
 	}
-	return Expired, e.expired(now)
+	return Expired, q.expired(e, now)
 }
 
 // replay makes what is in transit enter the queue one by one, as it came: which of several priorities a limit lets go
@@ -717,7 +719,7 @@ func (q *Queue) dispatch(now int64, committed uint64, limit int, out *Effects) (
 		} else {
 			e = q.head()
 		}
-		if e.Expiry != 0 && e.Expiry <= now && !q.transit && left > 0 {
+		if q.expired(e, now) && !q.transit && left > 0 {
 			q.die(Expired, out)
 			left--
 			continue
@@ -862,13 +864,16 @@ func (q *Queue) settle(c *Consumer, e *Entry) {
 	}
 }
 
+// expired reads the setting last, so that a message within its TTL does not pay for it.
+func (q *Queue) expired(e *Entry, now int64) bool { return e.expired(now) && !q.cfg.NoExpiry }
+
 // due says whether a head has expired.
 func (q *Queue) due(now int64) bool {
 	if q.ready.n == 0 || q.transit {
 		return false
 	}
 	at := q.ready.firstExpiry()
-	return at != 0 && at <= now
+	return at != 0 && at <= now && !q.cfg.NoExpiry
 }
 
 // expire removes at most limit expired heads.
@@ -915,6 +920,8 @@ func (q *Queue) headExpiry() int64 {
 		return 0
 	case q.over():
 		return 1
+	case q.cfg.NoExpiry:
+		return 0
 	}
 	return earliest(q.ready.firstExpiry(), q.nextExpunge())
 }
@@ -925,6 +932,7 @@ func (q *Queue) headExpiry() int64 {
 func (q *Queue) Reconfigure(cfg Config, now int64, out *Effects) {
 	cfg.MaxPriority, cfg.SingleActive, cfg.Quorum = q.cfg.MaxPriority, q.cfg.SingleActive, q.cfg.Quorum
 	cfg.StrictPriorities = q.cfg.StrictPriorities
+	cfg.NoExpiry = q.cfg.NoExpiry
 	if cfg.ExpireAnywhere && !q.cfg.ExpireAnywhere {
 		q.soonest, q.resume = 1, 0 // nobody kept it
 	}

@@ -72,7 +72,7 @@ func (q *Queue) readmit(e *Entry, now int64, out *Effects) bool {
 	// Messages in transit count as delivered already, so e meets an empty queue.
 	reason, dies := q.doom(e, now)
 	if q.cfg.OfferFirst || e.Retried {
-		reason, dies = Expired, e.expired(now)
+		reason, dies = Expired, q.expired(e, now)
 	}
 	if dies {
 		out.Dead = append(out.Dead, Dead{Entry: *e, Reason: reason})

@@ -62,5 +62,5 @@ func (q *Queue) MayRetain(e *Entry, now int64) bool {
 	if !q.cfg.SuspectsYield {
 		return true
 	}
-	return !e.expired(now) && q.HasRoom(&q.cfg, q.suspects.n+1, q.suspects.bytes+int64(e.Size))
+	return !q.expired(e, now) && q.HasRoom(&q.cfg, q.suspects.n+1, q.suspects.bytes+int64(e.Size))
 }

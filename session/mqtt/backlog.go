@@ -176,7 +176,7 @@ func (s *client) sendRetained(request *retainedRequest, room bool) (int, error) 
 	} else {
 		pass.cursor.pass()
 	}
-	if m.version > sub.since || m.expired(s.hub.broker.Now()) || sub.options.NoLocal() && m.origin == s.session.id {
+	if m.version > sub.since || m.expired(s.hub.expiryTime()) || sub.options.NoLocal() && m.origin == s.session.id {
 		return 0, nil
 	}
 	if p.Properties = s.hub.appendExpiry(p.Properties, m.Expires); sub.id != 0 {

@@ -32,9 +32,17 @@ func (v *vhost) sweep() {
 	for v.expireNext(now) {
 		runtime.Gosched() // otherwise this goroutine takes the lock again before a waiter wakes
 	}
-	for v.expireRetained(now) {
+	for !v.hub.broker.ExpiryDisabled() && v.expireRetained(now) {
 		runtime.Gosched()
 	}
+}
+
+// expiryTime returns the time up to which retained messages have expired, in Unix ms.
+func (h *Hub) expiryTime() int64 {
+	if h.broker.ExpiryDisabled() {
+		return 0
+	}
+	return h.broker.Now()
 }
 
 // watchQueue makes a sweep end the session if its queue is deleted or already missing.
@@ -109,13 +117,18 @@ func (v *vhost) retryAfter(s *sessionState, err error) {
 // expire applies the deadlines of a session that has no owner, and schedules the next one.
 func (v *vhost) expire(s *sessionState) (err error) {
 	at := v.hub.broker.Now()
-	if s.expiresAt() <= at || v.queueDeleted(s) {
+	kept := s.expiry > 0 && v.hub.broker.ExpiryDisabled() // 0 ends a session with its connection
+	if s.expiresAt() <= at && !kept || v.queueDeleted(s) {
 		return v.discard(s)
 	}
 	if s.will != nil && s.dueAt() <= at {
 		err = errors.Join(v.publishOfflineWill(s), v.save(s))
 	}
-	if err == nil {
+	switch {
+	case err != nil:
+	case kept && s.will == nil:
+		v.setDeadline(s, 0)
+	default:
 		v.setDeadline(s, s.dueAt())
 	}
 	return err

@@ -121,7 +121,7 @@ func (h *Hub) FindRetained(c *broker.Conn, filter string) (*RetainedList, *broke
 	if v == nil {
 		return new(RetainedList), nil
 	}
-	now := h.broker.Now()
+	now := h.expiryTime()
 	v.retained.mu.Lock()
 	list := &RetainedList{topics: v.retained.topics.Copy()}
 	someExpired := v.retained.deadlines.first().due(now)

@@ -3,6 +3,7 @@ package streams
 import (
 	"cmp"
 	"maps"
+	"math"
 	"slices"
 	"strconv"
 
@@ -111,7 +112,18 @@ func (s *Stream) resolve(d Declaration) (*Settings, stream.Config) {
 	if n.Compacts {
 		s.configureCompaction(&c, n.cleanup)
 	}
+	if s.host.NoExpiry {
+		keepEverything(&c)
+	}
 	return n, c
+}
+
+// keepEverything lifts the limits of a log. A compacted one keeps that setting, which prevents offloading.
+func keepEverything(c *stream.Config) {
+	c.MaxBytes, c.MaxAge, c.Retention = -1, 0, 0
+	if c.Compaction != nil {
+		c.Compaction.MinLag = math.MaxInt64
+	}
 }
 
 func (s *Stream) configureCompaction(c *stream.Config, cleanup policy.Cleanup) {

@@ -20,6 +20,7 @@ type Host struct {
 	Logs      *stream.Set
 	Durable   bool
 	HasBucket bool
+	NoExpiry  bool // retention and compaction are suspended
 	Codecs    *[256]message.Codec
 	Now       func() int64 // Unix ms
 	Logger    *slog.Logger

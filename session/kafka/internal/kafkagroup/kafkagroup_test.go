@@ -41,6 +41,7 @@ type scene struct {
 	broker  *broker.Broker
 	saved   broker.Snapshot
 	limits  Limits
+	rules   broker.Rules
 	format  int // that all nodes of a cluster read; 0 for the newest
 
 	stopping chan struct{}
@@ -91,7 +92,9 @@ func (s *scene) start() {
 		}
 		return nil
 	}}
-	s.broker, _, err = broker.Open(broker.Options{FS: sharedFS{fs, cmp.Or(s.format, math.MaxInt)}, JournalDir: s.journal, Start: s.saved, Codecs: codecs})
+	s.broker, _, err = broker.Open(broker.Options{
+		FS: sharedFS{fs, cmp.Or(s.format, math.MaxInt)}, JournalDir: s.journal, Start: s.saved, Codecs: codecs, Rules: s.rules,
+	})
 	s.check(err)
 	hub, err := Open(s.broker, slog.New(slog.DiscardHandler), InitialDelay, s.limits)
 	s.check(err)
@@ -355,6 +358,17 @@ func TestOffsetsExpire(t *testing.T) {
 		sweepIn(retention)
 		s.crash()
 		s.equal("groups after the retention", len(s.Groups()), 0)
+	})
+}
+
+func TestNoExpiryKeepsOffsets(t *testing.T) {
+	play(t, onDisk, func(s *scene) {
+		s.commitAs("", -1, 1)
+		s.rules.NoExpiry = true
+		s.crash()
+		later := time.Now().Add(2 * retention)
+		s.sweep(later.UnixMilli(), later)
+		s.equal("offsets after the retention", len(s.committed()), 1)
 	})
 }
 

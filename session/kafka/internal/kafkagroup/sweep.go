@@ -58,6 +58,7 @@ func (g *group) sweep(now int64, mono time.Time) {
 		g.markChanged() // an abort does not mark it
 	case len(g.offsets) == 0:
 		c.remove(g)
+	case c.hub.broker.ExpiryDisabled():
 	case now > expiry && mono.Sub(g.usedAt) > limit:
 		c.hub.log.Info("offsets of an unused consumer group expired", "group", g.id, "vhost", c.vhost)
 		c.remove(g)
