@@ -197,6 +197,8 @@ var findings = map[string]words{
 			`If its data should replace the backup, stop the other broker and run "firemq ctl bucket take-over".`},
 	"bucket-conflict": {api.Critical, "node", `Another broker has written .+`, `.+ of the writer b\. This broker is the writer a\.`,
 		`Give each broker its own prefix. To keep this prefix for this broker, stop the other broker and run "firemq ctl bucket take-over".`},
+	"expiry-disabled": {api.Warning, "node", `Messages and queues do not expire, .+`, `The broker runs with --no-expiry, .+`,
+		"Restart it without --no-expiry after the inspection. It then removes everything that is overdue."},
 	"bucket-failing": {api.Warning, "node", `The broker cannot write restore points\.`, `.+: denied\. The backup is at least 15 minutes behind\.`,
 		"Repair the object store or correct the bucket settings. The broker retries automatically."},
 	"bucket-stale": {api.Warning, "node", `.+ lacks recent changes\.`, `It is at least 81 seconds behind at an interval of 10s\.`,

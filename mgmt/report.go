@@ -85,6 +85,7 @@ func (d *doctor) examine(vhosts []string) {
 	d.journal()
 	d.diskUsage(vhosts)
 	d.dataDirectory()
+	d.expiry()
 	d.bucket()
 	d.offloading()
 	applied := make(map[*policy.Policy]bool)

@@ -66,3 +66,11 @@ func (d *doctor) dataDirectory() {
 				"This finding clears at the next restart.")
 	}
 }
+
+func (d *doctor) expiry() {
+	if d.s.opt.Broker.ExpiryDisabled() {
+		d.node(api.Warning, "expiry-disabled", "Messages and queues do not expire, so the disk can fill up.",
+			"The broker runs with --no-expiry, which suspends TTLs, queue expiry, retention and compaction.",
+			"Restart it without --no-expiry after the inspection. It then removes everything that is overdue.")
+	}
+}

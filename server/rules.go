@@ -26,6 +26,11 @@ var ruleSettings = []Setting{
 		Help:  "delete non-durable exchanges and their bindings at a restart or a leader change",
 		apply: field(func(c *Config) *bool { return &c.Options.Rules.TransientExchanges }, parseBool),
 	},
+	{
+		Flag: "no-expiry", Section: "storage", Key: "no_expiry", Default: "false", kind: boolean,
+		Help:  "suspend message TTLs, queue expiry, and stream retention and compaction, so that a restored copy keeps its data",
+		apply: field(func(c *Config) *bool { return &c.Options.Rules.NoExpiry }, parseBool),
+	},
 	countLimit("vhosts", "vhosts", func(c *Config) *int { return &c.Options.Rules.MaxVHosts }),
 	countLimit("queues", "queues in all vhosts", func(c *Config) *int { return &c.Options.Rules.MaxQueues }),
 	countLimit("exchanges", "exchanges in all vhosts", func(c *Config) *int { return &c.Options.Rules.MaxExchanges }),

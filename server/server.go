@@ -99,6 +99,9 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 		o.LoopbackUsers = []string{"guest"}
 	}
 	s := &Server{opt: o, log: o.Log, fatal: make(chan struct{})}
+	if o.Rules.NoExpiry {
+		s.log.Warn("TTLs, queue expiry, retention and compaction are disabled by --no-expiry; the disk can fill up")
+	}
 	if err := s.openSecurity(); err != nil {
 		return nil, err
 	}

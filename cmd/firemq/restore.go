@@ -132,6 +132,7 @@ func (r *restoreCommand) fromBucket(ctx context.Context, url string, h *points.H
 read those segments only as long as the bucket's owner keeps them. --download makes an independent copy.
 `
 	}
+	next += "Add --no-expiry, or the broker removes the messages that are now beyond their TTL or retention.\n"
 	next += `To replace the original broker, start it with --bucket and run "firemq ctl bucket take-over".`
 	if r.takeOver {
 		next = `The directory now owns the bucket. Keep the original broker stopped, and start this one with --bucket.

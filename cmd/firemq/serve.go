@@ -359,6 +359,9 @@ func writeBanner(w io.Writer, s broker, o server.Options, took time.Duration) {
 	if o.Bucket.URL != "" { // a valid URL has no credentials
 		line("Bucket", "%s (a restore point every %s)", o.Bucket.URL, shortDuration(o.Bucket.Interval.Seconds()))
 	}
+	if o.Rules.NoExpiry {
+		line("Expiry", "TTLs, queue expiry, retention and compaction are disabled")
+	}
 	if o.NoLinks {
 		line("Links", "shovels and federation links are disabled")
 	}
