@@ -19,6 +19,7 @@ func (u *PolicyUpdate) Review(r *Review) *Error {
 	if !r.canStop() {
 		return nil
 	}
+	r.update = u
 	f := newForecast(u.b)
 	for v, changes := range u.existingVHosts {
 		f.rerouted = slices.ContainsFunc(u.Bindings, func(b route.Binding) bool { return b.VHost == v.name && !u.b.routes.Has(b) })

@@ -18,6 +18,8 @@ type Review struct {
 	Approved, Stopped bool
 	// Predicted means that the loss happens after the action, and can differ from the report.
 	Predicted bool
+
+	update *PolicyUpdate // the action, if it changes policies
 }
 
 // Attach subjects the next purge, deletion or transfer of a connection to the review.

@@ -1,0 +1,125 @@
+package broker
+
+import (
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"sort"
+
+	"github.com/firemq/firemq/broker/policy"
+	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/moves"
+)
+
+// This file serves messages that arrive from another broker: it previews them, and accounts for them
+// afterwards. No lock is held for its exported methods.
+
+// PreviewArrival forecasts how a queue would treat the messages, after the policy update that r has
+// stopped. A missing queue is taken to have args, unless there are none.
+func (b *Broker) PreviewArrival(r *Review, a moves.Arrival, args table.Table) moves.Forecast {
+	future := b.futureVHost(a.VHost, r.update)
+	q, exists := b.Queue(a.VHost, a.Queue)
+	if !exists {
+		own, invalid := policy.Parse(args, policy.Properties{Durable: true}, a.Queue)
+		if len(args) == 0 || invalid != nil {
+			return moves.Forecast{Missing: true}
+		}
+		q = &Queue{b: b, vhost: a.VHost, name: a.Queue, own: &own}
+		q.sm.Init(own.Config)
+	}
+	s := future.settingsOf(q)
+	f := moves.Forecast{
+		Room: a.Messages, Rejects: s.Config.Overflow == queue.RejectPublish, Alarm: b.Alarmed(),
+		MessageTTL: s.Config.MessageTTL, Expires: s.Config.Expires,
+		DeadLetters: s.DeadLetterExchange != nil, Deduplicates: s.Dedup.On,
+	}
+	// An import can add routes, so today's say nothing about the time after it.
+	if f.DeadLetters && f.MessageTTL != queue.None && r.update == nil {
+		routes := newForecast(b)
+		f.DeadLetters = slices.ContainsFunc(b.queuesOf(a.VHost), func(target *Queue) bool { return routes.feeds(q, s, target) })
+	}
+	if q.isBounded(s) {
+		q.measureRoom(&s.Config, a, &f)
+	}
+	return f
+}
+
+// futureVHost has only the name and the policies of a vhost. u may be nil.
+func (b *Broker) futureVHost(name string, u *PolicyUpdate) *VHost {
+	future := &VHost{name: name}
+	b.topo.RLock()
+	defer b.topo.RUnlock()
+	if v := b.topo.vhosts[name]; v != nil {
+		future.policies = v.policies
+	}
+	if u != nil {
+		for _, c := range u.changes[name] {
+			future.policies.Apply(c.Policy)
+		}
+	}
+	return future
+}
+
+func (q *Queue) measureRoom(cfg *queue.Config, a moves.Arrival, f *moves.Forecast) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	later, laterBytes := 0, int64(0)
+	if cfg.Overflow == queue.DropHead { // delayed messages push others out when they are due
+		c := q.counts()
+		later, laterBytes = c.Delayed-c.Retries, c.DelayedBytes-c.RetryBytes
+	}
+	f.NeedsBytes = a.Bytes == moves.None && cfg.MaxBytes != queue.None
+	f.Room = sort.Search(a.Messages, func(before int) bool {
+		n := before + 1
+		bytes := int64(float64(n) / float64(a.Messages) * float64(a.Bytes))
+		if f.NeedsBytes { // one message can take all the space
+			bytes = cfg.MaxBytes + int64(before)
+		}
+		return !q.sm.HasRoom(cfg, later+n, laterBytes+bytes)
+	})
+	byLength := *cfg
+	byLength.MaxBytes = queue.None
+	switch {
+	case !q.sm.HasRoom(&byLength, later+a.Messages, 0):
+		f.Limit = fmt.Sprint("max-length of ", cfg.MaxLength)
+	case f.Room < a.Messages:
+		f.Limit = fmt.Sprint("max-length-bytes of ", cfg.MaxBytes)
+	}
+}
+
+// Tally returns the counts from which a migration learns what has become of its messages. The first
+// call starts the counting.
+func (q *Queue) Tally() moves.Tally {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.tally == nil {
+		q.tally = &moves.Tally{Epoch: rand.Text()}
+	}
+	c := q.counts()
+	t := *q.tally
+	t.Held = c.Ready + c.Unacked + c.Delayed
+	t.Unacked = c.Unacked
+	t.Delivered = int(c.Stats.Delivered())
+	return t
+}
+
+// tallyDeath requires q.mu.
+func (q *Queue) tallyDeath(reason queue.Reason) {
+	switch {
+	case q.tally == nil:
+	case reason == queue.Expired:
+		q.tally.Expired++
+	case reason == queue.MaxLen:
+		q.tally.Displaced++
+	}
+}
+
+// Renew restarts the timer of x-expires, as a declaration does.
+func (q *Queue) Renew() { q.used.Store(q.b.mono()) }
+
+// PublishMoved is PublishTo without deduplication, because another queue has accepted the message.
+func (ch *Channel) PublishMoved(queue []byte, p *Publish) *Error {
+	p.skipDedup = true
+	return ch.PublishTo(queue, p)
+}
