@@ -17,10 +17,15 @@ func (s *Session) selectVersion(b []byte) (decided bool) {
 	}
 	o := &s.opt
 	s.state = closing
-	s.amqp10.Store(new(amqp10.New(s.out, s.b, amqp10.Options{
+	options := amqp10.Options{
 		FrameMax: o.FrameMax, ChannelMax: o.ChannelMax, Heartbeat: o.Heartbeat, MaxMessageSize: o.MaxMessageSize,
 		HandshakeTimeout: o.HandshakeTimeout, CloseTimeout: o.CloseTimeout, ClusterName: o.ClusterName,
 		Version: o.Version, DefaultVHost: o.DefaultVHost, Pauses: o.Pauses, Log: o.Log,
-	})))
+	}
+	if o.Moves {
+		options.User = o.User
+		options.MovesTo = o.OnlyQueue
+	}
+	s.amqp10.Store(new(amqp10.New(s.out, s.b, options)))
 	return true
 }

@@ -57,6 +57,8 @@ type Options struct {
 	User *broker.User
 	// OnlyQueue, if not empty, receives every publish; see broker.Channel.PublishTo.
 	OnlyQueue string
+	// Moves selects broker.Channel.PublishMoved for OnlyQueue. It also extends User and OnlyQueue to AMQP 1.0.
+	Moves bool
 	// FrameRoom is how far a client's frames may exceed the negotiated size.
 	FrameRoom uint32
 	// Partial, if set, belongs to the connection's only channel with confirms.

@@ -139,10 +139,13 @@ func (ch *channel) publish(m *message.Message, mandatory bool, l *letter) {
 		p.Seq = ch.seq
 	}
 	var e *broker.Error
-	if queue := ch.s.opt.OnlyQueue; len(queue) > 0 {
-		e = ch.bc.PublishTo([]byte(queue), &p)
-	} else {
+	switch queue := ch.s.opt.OnlyQueue; {
+	case queue == "":
 		e = ch.bc.Publish(&p)
+	case ch.s.opt.Moves:
+		e = ch.bc.PublishMoved([]byte(queue), &p)
+	default:
+		e = ch.bc.PublishTo([]byte(queue), &p)
 	}
 	if e != nil {
 		ch.refused(e, amqp.IDBasicPublish)

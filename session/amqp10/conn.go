@@ -32,6 +32,11 @@ type Options struct {
 	DefaultVHost     string
 	Pauses           *transport.Pauses
 	Log              *slog.Logger
+	User             *broker.User
+
+	// MovesTo, if not empty, is the queue that receives every publish; see broker.Channel.PublishMoved.
+	// A message keeps the exchange and routing key of its annotations, and is not delayed again.
+	MovesTo string
 }
 
 const (

@@ -46,6 +46,9 @@ func (c *connection) protocolHeader(got string) bool {
 		for _, name := range c.d.Mechanisms() {
 			mechanisms = append(mechanisms, wire.Symbol(name))
 		}
+		if c.opt.User != nil {
+			mechanisms = wire.Array{wire.Symbol(driver.Plain)}
+		}
 		c.sendSASL(wire.DescSASLMechanisms, mechanisms)
 		c.state = expectSASLInit
 	case c.state == expectHeader:
@@ -77,6 +80,9 @@ func (c *connection) sasl(d wire.Descriptor, f *wire.Fields) *fault {
 	switch {
 	case f.Invalid:
 		return malformed("the SASL frame")
+	case c.opt.User != nil:
+		c.d.SetUser(c.opt.User)
+		c.finishLogin(nil)
 	case ok:
 		c.d.Login(credentials, c.finishLogin)
 	case first && response == "":

@@ -48,7 +48,7 @@ func (l *incomingLink) publish(m *wire.Message) *fault {
 	*p = broker.Publish{}
 	p.UserID, _ = m.Property(wire.PropUserID).Text()
 	attributes := m.Attributes()
-	if attributes.HasHeaders {
+	if attributes.HasHeaders && c.opt.MovesTo == "" {
 		if p.Keys, e = ccKeys(m.Annotation(wire.AnnotationCC)); e != nil {
 			return e
 		}
@@ -59,7 +59,7 @@ func (l *incomingLink) publish(m *wire.Message) *fault {
 		c.d.Replied()
 	}
 	p.Msg = c.inbound.Store(m, attributes, exchange, key)
-	switch e := s.ch.Publish(p); {
+	switch e := s.publish(p); {
 	case e == nil:
 		s.lastSeq = max(s.lastSeq, p.Seq)
 		return nil
@@ -70,8 +70,19 @@ func (l *incomingLink) publish(m *wire.Message) *fault {
 	}
 }
 
+func (s *session) publish(p *broker.Publish) *broker.Error {
+	if queue := s.c.opt.MovesTo; queue != "" {
+		return s.ch.PublishMoved([]byte(queue), p)
+	}
+	return s.ch.Publish(p)
+}
+
 func (l *incomingLink) route(m *wire.Message) (exchange, key []byte, _ *fault) {
 	switch c := l.s.c; {
+	case c.opt.MovesTo != "":
+		x, k := m.Routing()
+		c.address = append(append(c.address[:0], x...), k...)
+		return c.address[:len(x)], c.address[len(x):], nil
 	case l.anonymous:
 		to, ok := m.Property(wire.PropTo).Text()
 		if !ok {
