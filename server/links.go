@@ -84,6 +84,7 @@ func (d *linkDialer) dialLocal(uri *linkdef.URI, p broker.Parameter) (net.Conn, 
 	kind := strings.TrimSuffix(p.Component, "-upstream") // shovel or federation
 	o := d.s.limits.Load().amqp
 	o.OnlyQueue, o.FrameRoom, o.Partial = uri.OnlyQueue, link.FrameRoom, new(broker.PartialPublishes)
+	o.Moves = uri.Moves
 	switch {
 	case d.s.member == nil && d.s.Suspended():
 		return nil, errors.New("client listeners are suspended")

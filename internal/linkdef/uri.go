@@ -24,6 +24,7 @@ type URI struct {
 	Local       bool   // the link's own broker
 	HasLogin    bool   // User is explicit
 	OnlyQueue   string // the local queue that must receive every publish, for dest-keep-routing
+	Moves       bool   // those publishes belong to a migration
 
 	secure     bool
 	amqp10     bool

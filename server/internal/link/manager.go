@@ -42,8 +42,9 @@ type definition interface {
 // Manager keeps one worker for each link of its host. It is safe for concurrent use. The zero value
 // has no host and runs nothing.
 type Manager struct {
-	mu   sync.Mutex // held while workers start and stop
-	host *Host
+	mu     sync.Mutex // held while workers start and stop
+	host   *Host
+	passes map[definition]bool // they end with the host
 
 	state    atomic.Pointer[managerState] // read without mu, so a scrape never waits for a stop
 	notified atomic.Bool
@@ -60,6 +61,7 @@ func (m *Manager) Start(host *Host) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.host = host
+	m.passes = map[definition]bool{}
 	m.reconcile(nil)
 }
 
@@ -110,6 +112,9 @@ func (m *Manager) reconcile(restart definition) {
 	if m.host != nil {
 		parameters := m.host.Broker.Parameters()
 		for _, d := range shovelDefinitions(m.host, parameters) {
+			next.workers[d] = nil
+		}
+		for d := range m.passes {
 			next.workers[d] = nil
 		}
 		plan = planFederation(m.host, parameters)

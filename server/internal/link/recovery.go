@@ -145,7 +145,7 @@ func (t *transfer) retry(m *client.Message) error {
 	if !ok || !t.localDestination || tooLarge.Size > t.host.MaxMessageSize() {
 		return nil
 	}
-	if t.resumes { // a stream cannot requeue
+	if _, isPass := t.role.(*pass); isPass || t.resumes { // a pass must report a requeue, and a stream has none
 		return errLimitRaised
 	}
 	t.reject(m, true)

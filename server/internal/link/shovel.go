@@ -40,35 +40,44 @@ type shovel struct {
 	kind   string          // dynamic or static; immutable
 
 	complete atomic.Bool // a static shovel has reached delete_after
+	sawTTL   atomic.Bool // a message had a TTL of its own
 
 	position streamPosition
 	rewriter
 }
 
 func (d shovelDefinition) start(h *Host) *worker {
-	p := d.parameter
-	s := &shovel{config: d.static, kind: "static"}
+	config, kind := d.static, "static"
 	var invalid error
 	if d.static == nil {
-		s.kind = "dynamic"
-		s.config, invalid = linkdef.ParseShovel([]byte(p.Value))
+		kind = "dynamic"
+		config, invalid = linkdef.ParseShovel([]byte(d.parameter.Value))
 	}
+	s := unconfiguredShovel(h, d.parameter, kind)
+	if invalid != nil {
+		return s.w.refuse(invalid)
+	}
+	s.configure(config)
+	return s.w.launch(s.w.supervise)
+}
+
+func unconfiguredShovel(h *Host, p broker.Parameter, kind string) *shovel {
+	s := &shovel{config: new(linkdef.Shovel), kind: kind}
 	s.w = &worker{
 		host: h, parameter: p, role: s, noun: "shovel", name: "Shovel " + p.Name,
 		log: h.ShovelLog.With("vhost", p.VHost, "shovel", p.Name),
 	}
-	if invalid != nil {
-		s.config = new(linkdef.Shovel)
-		return s.w.refuse(invalid)
-	}
-	c := s.config
+	return s
+}
+
+func (s *shovel) configure(c *linkdef.Shovel) {
+	s.config = c
 	s.w.uris, s.w.flow = c.URIs(), c.Flow
 	s.w.declaresQueue = c.Dest.Queue != "" || len(c.Dest.Declarations) > 0
 	s.w.localDestination = !slices.ContainsFunc(c.Dest.URIs, func(u *linkdef.URI) bool { return !u.Local })
 	s.w.discardsUnroutable = c.DiscardUnroutable
 	s.w.status = status{source: c.Source.URIs[0].String(), dest: c.Dest.URIs[0].String()}
 	s.w.warnIgnored(c.Ignored)
-	return s.w.launch(s.w.supervise)
 }
 
 // declare prepares an endpoint's queue, and returns its name.
@@ -266,6 +275,9 @@ func (m *Manager) Status() []api.Shovel {
 	for _, w := range m.current().workers {
 		if s, ok := w.role.(*shovel); ok && !s.complete.Load() {
 			all = append(all, s.describe())
+		}
+		if p, ok := w.role.(*pass); ok && !w.ended() {
+			all = append(all, p.describe())
 		}
 	}
 	slices.SortFunc(all, func(a, b api.Shovel) int { return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Name, b.Name)) })

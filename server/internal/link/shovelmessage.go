@@ -57,11 +57,18 @@ func (s *shovel) prepare(m *client.Message) {
 		s.prepareMalformed(m)
 		return
 	}
+	s.noteTTL(s.Has&table.HasExpiration != 0)
 	s.position.delivered(m, s.Headers, s.config.ConsumerArgs)
 	if s.config.Dest.Protocol == linkdef.AMQP10 {
 		s.convertToAMQP10(m)
 	} else {
 		s.rewrite(m)
+	}
+}
+
+func (s *shovel) noteTTL(has bool) {
+	if has && !s.sawTTL.Load() {
+		s.sawTTL.Store(true)
 	}
 }
 
@@ -82,6 +89,7 @@ var persistent = table.Properties{Has: table.HasDeliveryMode, DeliveryMode: 2}
 func (s *shovel) prepareAMQP10(m *client.Message) {
 	var view wire.Message
 	valid := view.Parse(m.Body) == nil
+	s.noteTTL(view.HasTTL)
 	toAMQP10 := s.config.Dest.Protocol == linkdef.AMQP10
 	switch {
 	case toAMQP10 && valid:
@@ -151,7 +159,7 @@ func (s *shovel) encodeAMQP10(m *client.Message, view *wire.Message) {
 		set = append(set, text("x-exchange", borrow(m.Exchange)), text("x-routing-key", borrow(m.Key)))
 	}
 	// A queue's address is the default exchange, which would copy the message to the queues of x-cc.
-	if cc := view.Annotation(wire.AnnotationCC); cc != nil && !strings.HasPrefix(s.config.Dest.Address, "/exchange") {
+	if cc := view.Annotation(wire.AnnotationCC); cc != nil && !s.config.KeepRouting && !strings.HasPrefix(s.config.Dest.Address, "/exchange") {
 		set = append(set, table.Field{Name: wire.AnnotationCC, Value: table.VoidValue()}, table.Field{Name: shovelledCC, Value: cc.Field()})
 	}
 	s.replaceBody(m, view.AppendForwarded(s.buffer, set))

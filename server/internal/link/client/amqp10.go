@@ -200,6 +200,15 @@ func (c *AMQP10) StartReceiving(prefetch *Prefetch, limit int64) {
 	c.grant()
 }
 
+// StopGranting ends the renewal of credit. It returns the credit that is unused or belongs to unsettled
+// deliveries, and whether a delivery is incomplete.
+func (c *AMQP10) StopGranting() (granted int, arriving bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.limit = 0
+	return c.granted, c.incomingSize > 0
+}
+
 // grant renews the credit. mu is held.
 func (c *AMQP10) grant() {
 	n := int64(max(0, c.prefetch.Count-c.granted))

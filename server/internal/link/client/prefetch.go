@@ -22,6 +22,9 @@ func (p *Prefetch) Restart(limit int) { *p = Prefetch{Count: 1, Limit: limit, ca
 // that they are not requeued again.
 func (p *Prefetch) Overran() { p.cautious = p.Limit }
 
+// Hold keeps the next acknowledgement from changing Count.
+func (p *Prefetch) Hold() { p.cautious = max(p.cautious, 1) }
+
 // Adapt updates Count. Small changes are ignored, because they can be costly.
 func (p *Prefetch) Adapt(acknowledged []*Message) {
 	if p.cautious > 0 {
