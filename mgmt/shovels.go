@@ -51,7 +51,15 @@ func getShovel(r *request) error {
 	return missing
 }
 
-func deleteShovel(r *request) error { return r.deleteLink(linkdef.ComponentShovel) }
+func deleteShovel(r *request) error {
+	if all, ok := r.s.opt.Shovels.(passes); ok {
+		deleted := all.DeletePass(r.vars["vhost"], r.vars["name"])
+		if deleted {
+			return r.done(false)
+		}
+	}
+	return r.deleteLink(linkdef.ComponentShovel)
+}
 
 func restartShovel(r *request) error {
 	if !r.s.opt.Shovels.Restart(r.vars["vhost"], r.vars["name"]) {

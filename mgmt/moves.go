@@ -1,0 +1,116 @@
+package mgmt
+
+import (
+	"errors"
+
+	"github.com/valyala/fasthttp"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/broker/definitions"
+	"github.com/firemq/firemq/internal/jsonobject"
+	"github.com/firemq/firemq/internal/linkdef"
+	"github.com/firemq/firemq/internal/moves"
+	"github.com/firemq/firemq/mgmt/api"
+)
+
+// The routes with which "firemq migrate" moves messages into this broker.
+
+// passes is an optional part of Options.Shovels. server/internal/link implements and documents it.
+type passes interface {
+	StartPass(p broker.Parameter, queue string, r moves.Request, config *linkdef.Shovel) error
+	Pass(vhost, name string) *moves.Pass
+	StopPass(vhost, name string)
+	DeletePass(vhost, name string) bool
+}
+
+// onPass passes the key of the pass into the path's queue.
+func onPass(handle func(r *request, all passes, vhost, name string) error) handler {
+	return func(r *request) error {
+		all, ok := r.s.opt.Shovels.(passes)
+		if !ok {
+			return missing
+		}
+		return handle(r, all, r.vars["vhost"], moves.ShovelName(r.vars["queue"]))
+	}
+}
+
+func getMove(r *request, all passes, vhost, name string) error {
+	status := moves.Status{Pass: all.Pass(vhost, name)} // first, so that the tally covers its messages
+	if q, err := r.queueOf(); err == nil {
+		status.Queue = new(q.Tally())
+	}
+	return r.ok(status)
+}
+
+func putMove(r *request, all passes, vhost, name string) error {
+	q, err := r.queueOf()
+	if err != nil {
+		return err
+	}
+	var body moves.Request
+	if err := api.Decode(r.PostBody(), &body); err != nil {
+		return badRequestf("invalid pass: %s", err)
+	}
+	config, err := linkdef.ParseMove(vhost, q.Name(), body)
+	if err != nil {
+		return badRequestf("invalid pass: %s", err)
+	}
+	for _, uri := range config.URIs() {
+		if err := r.checkLinkURI(uri); err != nil {
+			return err
+		}
+	}
+	p := broker.Parameter{VHost: q.VHost(), Component: linkdef.ComponentShovel, Name: name}
+	if r.ownsLinks() {
+		p.Owner = r.user.Name
+	}
+	err = all.StartPass(p, q.Name(), body, config)
+	if errors.Is(err, linkdef.ErrMoving) {
+		return failed(fasthttp.StatusConflict, "conflict", err.Error()).because(err.Error())
+	}
+	if err != nil {
+		return badRequest(err.Error())
+	}
+	return r.done(true)
+}
+
+func stopMove(r *request, all passes, vhost, name string) error {
+	all.StopPass(vhost, name)
+	return r.done(false)
+}
+
+func renewQueue(r *request) error {
+	q, err := r.queueOf()
+	if err != nil {
+		return err
+	}
+	q.Renew()
+	return r.done(false)
+}
+
+func checkMoves(r *request) error {
+	var body moves.Question
+	if err := api.Decode(r.PostBody(), &body); err != nil {
+		return badRequestf("invalid arrivals: %s", err)
+	}
+	b := r.s.opt.Broker
+	review := &broker.Review{DryRun: true}
+	if body.Definitions != nil {
+		if err := r.requireNoDeniedTopics("import definitions"); err != nil {
+			return err
+		}
+		_, err := definitions.Import(b, body.Definitions, definitions.ImportOptions{Review: review})
+		if !review.Stopped {
+			return badRequestf("invalid definitions: %v", err)
+		}
+	}
+	forecasts := []moves.Forecast{}
+	for _, a := range body.Arrivals {
+		args, err := jsonobject.Object{"arguments": a.Arguments}.Table("arguments")
+		if err != nil || a.Messages < 0 || a.Bytes < moves.None {
+			return badRequestf("the arrival for queue '%s' has invalid arguments or a negative count", a.Queue)
+		}
+		forecasts = append(forecasts, b.PreviewArrival(review, a, args))
+	}
+	return r.ok(forecasts)
+}
