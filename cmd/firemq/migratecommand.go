@@ -20,9 +20,10 @@ func newMigrate(t terminal) *cobra.Command {
 	c := x.verb("migrate", "Copy the definitions of a running RabbitMQ and move its messages", func([]string) error { return x.run(o) })
 	c.Long = `Migrate prints a compatibility report for a running RabbitMQ broker and asks for confirmation.
 It then copies the definitions to FireMQ, moves the queued messages with shovels, and copies streams.
-It waits for delayed and unacknowledged messages, and fails if any message stays behind.
+It waits for delayed and unacknowledged messages, and prints the balance of each queue and stream.
+It fails if any message stays behind or is missing. The source can also be another FireMQ.
 
-RabbitMQ removes a message only after FireMQ has confirmed it. To resume after an interruption,
+The source removes a message only after FireMQ has confirmed it. To resume after an interruption,
 run the command again. Both users need the administrator tag.`
 	c.Example = `  firemq migrate --from http://admin:secret@rabbit:15672 --dry-run
   firemq migrate --from http://admin:secret@rabbit:15672`
@@ -41,8 +42,10 @@ run the command again. Both users need the administrator tag.`
 	f.BoolVar(&o.WithShovels, "with-shovels", false, "also copy RabbitMQ's shovels, which start immediately")
 	f.StringVar(&x.vhost, "vhost", "", "move only the messages in this virtual host")
 	f.StringVar(&o.Queues, "queues", "", "move only the messages of queues that match this `regexp`")
+	f.StringVar(&o.AMQP10Queues, "amqp10-queues", "", "move the queues that match this `regexp` over AMQP 1.0, which keeps AMQP 1.0 messages unchanged")
 	f.BoolVar(&o.LeaveMessages, "leave-messages", false, "succeed although messages that cannot be moved now stay on RabbitMQ")
-	f.BoolVar(&o.AllowDrops, "allow-drops", false, "move messages although a length limit or a shorter TTL on FireMQ could drop them")
+	f.BoolVar(&o.AllowDrops, "allow-drops", false, "continue although a policy, a length limit, a TTL or the source's delivery limit could drop messages")
+	f.BoolVar(&o.AllowExpiry, "allow-expiry", false, "move messages although they could expire sooner than on the source")
 	f.DurationVar(&o.Timeout, "timeout", 5*time.Minute, "fail if a queue, or the wait for the last messages, makes no progress for this long")
 	c.MarkFlagsMutuallyExclusive("messages-only", "definitions-only")
 	c.MarkFlagsMutuallyExclusive("messages-only", "with-shovels")

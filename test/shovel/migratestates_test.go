@@ -141,7 +141,11 @@ func checkDestinationLimits(t *testing.T, src, dest *node) {
 	}
 	same := object{"max-length": 10, "max-length-bytes": 160, "message-ttl": anHour}
 	src.call("PUT", "/api/policies/%2F/same", object{"pattern": "same", "definition": same})
-	src.declare("same", nil)
+	var args object
+	if src.process == nil { // RabbitMQ does not show whether a policy's TTL covers a message
+		args = object{"x-message-ttl": anHour}
+	}
+	src.declare("same", args)
 	src.fill("same", 10, 16)
 	contains(t, dest.migrateFrom(src, 1), "\n10 messages moved", "'same' in vhost '/': the moved messages expire after 3600000 ms")
 	report := dest.migrateFrom(src, 0, "--dry-run")
@@ -149,7 +153,8 @@ func checkDestinationLimits(t *testing.T, src, dest *node) {
 		contains(t, report, "its "+key+" of")
 		equal(t, key, src.depth(key), 10)
 	}
-	contains(t, dest.migrateFrom(src, 0, "--allow-drops"), "\n40 messages moved")
+	contains(t, dest.migrateFrom(src, 1, "--allow-expiry"), "\n20 messages moved")
+	contains(t, dest.migrateFrom(src, 0, "--allow-drops"), "\n20 messages moved")
 }
 
 func TestMigrateRefusesToDrop(t *testing.T) {

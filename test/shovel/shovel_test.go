@@ -273,7 +273,7 @@ func TestMigrateCommand(t *testing.T) {
 	contains(t, migrate("", 1), "nothing was changed")
 	contains(t, migrate("y\n", 1, "--messages-only", "--queues", "^a$"), "queue a not found")
 	equal(t, "before the migration", [2]int{admin.depth("a"), dest.depth("a")}, [2]int{500, -1})
-	contains(t, migrate("y\n", 1, "--queues", "other", "--timeout", "300ms"), "consumers on RabbitMQ")
+	contains(t, migrate("y\n", 1, "--queues", "other", "--timeout", "300ms"), "consumers on the source FireMQ")
 	admin.call("DELETE", parameter, nil)
 	contains(t, migrate("yes\n", 0), "500 messages moved")
 	contains(t, dest.call("GET", "/api/queues/%2F/a", nil), "x-max-priority")

@@ -10,7 +10,7 @@ import (
 )
 
 var errSameBroker = errors.New("the source and the destination are the same broker: " +
-	"set --from and --from-amqp to RabbitMQ, and --url to FireMQ")
+	"set --from and --from-amqp to the source, and --url to the destination")
 
 // checkDistinct refuses to migrate a broker into itself. Imports can copy a cluster's name and ID,
 // so it looks for the source's AMQP connection at the destination. That connection is open whenever
@@ -54,4 +54,44 @@ func (m *migration) checkMQTT() {
 		m.warn("on FireMQ, only users who are limited to the %s...qos0 queues consume them; delete the others after the migration", prefix)
 		m.warn(`MQTT topics that contain "." have other routing keys on FireMQ (a/v1.2 is a.v1/2); start FireMQ with --mqtt-topic-mapping rabbitmq to keep them`)
 	}
+}
+
+// checkProtocols names the option for AMQP 1.0 messages. A source does not tell a message's protocol,
+// so its logins are the only evidence.
+func (m *migration) checkProtocols(ctx context.Context) {
+	converted := 0
+	for _, q := range m.report.Queues {
+		if q.amqp10 {
+			m.note("%s is moved over AMQP 1.0, which converts the messages of other protocols", q)
+		} else {
+			converted++
+		}
+	}
+	const advice = "a move over AMQP 0-9-1 changes AMQP 1.0 messages; select their queues with --amqp10-queues"
+	switch {
+	case converted == 0:
+	case m.o.AMQP10Queues == "" && m.source.hadAMQP10Logins(ctx):
+		m.warn("the source has had AMQP 1.0 clients, and " + advice)
+	default:
+		m.note(advice)
+	}
+}
+
+// hadAMQP10Logins covers the time since each node's start. It skips a node that does not respond.
+func (s *migrationSource) hadAMQP10Logins(ctx context.Context) bool {
+	var nodes []struct{ Name string }
+	s.get(ctx, api.Path("nodes")+"?columns=name", &nodes)
+	for _, node := range nodes {
+		var attempts []struct {
+			Protocol  string
+			Succeeded int `json:"auth_attempts_succeeded"`
+		}
+		s.get(ctx, api.Path("auth", "attempts", node.Name), &attempts)
+		for _, a := range attempts {
+			if a.Protocol == "amqp10" && a.Succeeded > 0 {
+				return true
+			}
+		}
+	}
+	return false
 }

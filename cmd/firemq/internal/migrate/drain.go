@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/cmd/firemq/internal/console"
+	"github.com/firemq/firemq/internal/moves"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -18,10 +19,21 @@ const maxCopies = 5
 
 // transfer moves and copies the messages. It succeeds only if the source has no others.
 func (m *migration) transfer(ctx context.Context) error {
+	stopRenewal, err := m.renewQueues(ctx)
+	if err != nil {
+		return err
+	}
+	defer stopRenewal()
+	err = m.removeStoredShovels()
+	if err != nil {
+		return fmt.Errorf("remove the shovels of an earlier run: %w", err)
+	}
+	lasting := context.WithoutCancel(ctx)
 	ctx, stop := console.Interruptible(ctx)
 	defer stop()
 	m.source.timeout = min(max(m.o.Timeout, minRequestTimeout), requestTimeout)
-	for pass := 1; ; pass++ {
+	m.openBooks(ctx)
+	for round := 1; ; round++ {
 		before := m.copied
 		left, err := m.drain(ctx)
 		if !errors.Is(err, errInterrupted) {
@@ -29,10 +41,10 @@ func (m *migration) transfer(ctx context.Context) error {
 		}
 		// A copy takes time, in which any queue or stream can receive messages.
 		if err != nil || m.copied == before {
-			return errors.Join(err, m.conclude(left))
+			return errors.Join(err, m.conclude(lasting, left, err == nil))
 		}
-		if pass == maxCopies {
-			return errors.Join(m.conclude(left), m.leave("the source's streams keep growing", "stop their publishers"))
+		if round == maxCopies {
+			return errors.Join(m.conclude(lasting, left, true), m.leave("the source's streams keep growing", "stop their publishers"))
 		}
 	}
 }
@@ -118,15 +130,23 @@ func (m *migration) planRemaining(ctx context.Context) error {
 }
 
 // conclude prints the result, also after a failure.
-func (m *migration) conclude(left []api.Contents) error {
+func (m *migration) conclude(ctx context.Context, left []api.Contents, complete bool) error {
+	m.calls = ctx
+	m.source.close() // an interruption has ended its connection
+	all := m.closeBooks(ctx, left, complete)
+	all = append(all, m.closeStreamBooks(ctx)...)
+	return errors.Join(m.printBalances(all), m.printTotals(left))
+}
+
+func (m *migration) printTotals(left []api.Contents) error {
 	moved, _ := m.totals()
 	err := m.command.Say("%d messages moved", moved)
 	if m.report.Streams != nil {
 		err = cmp.Or(err, m.command.Say("%d stream messages copied", m.copied))
 	}
 	for _, q := range m.queues {
-		if q.moved > 0 && q.lifetime != unlimited {
-			fmt.Fprintf(m.o.Err, "warning: %s: the moved messages expire after %d ms; start its consumers\n", q, q.lifetime)
+		if q.books.arrived > 0 && !q.forecast.Missing && q.lifetime() != moves.None {
+			fmt.Fprintf(m.o.Err, "warning: %s: the moved messages expire after %d ms; start its consumers\n", q, q.lifetime())
 		}
 	}
 	var selected []api.Contents

@@ -64,15 +64,16 @@ func (m *migration) explainUpstreams() {
 	if len(upstreams) == 0 {
 		return
 	}
-	m.note("FireMQ takes the cluster name '%s', so its federated exchanges continue with RabbitMQ's queues on the upstreams", m.source.overview.ClusterName)
-	m.note("a federated exchange's link waits while RabbitMQ's link runs; to hand over, delete the upstream on RabbitMQ, " +
-		"then move the remaining messages with --messages-only")
+	m.note("FireMQ takes the cluster name '%s', so its federated exchanges continue with %s's queues on the upstreams",
+		m.source.overview.ClusterName, m.source.name())
+	m.note("a federated exchange's link waits while %s's link runs; to hand over, delete the upstream on %[1]s, "+
+		"then move the remaining messages with --messages-only", m.source.name())
 	for _, p := range upstreams {
 		value, _ := p["value"].(map[string]any)
 		if value["resource-cleanup-mode"] != "never" {
-			m.warn("federation upstream '%s' in vhost '%s': RabbitMQ deletes its exchange links' queues and their messages when a link is "+
+			m.warn("federation upstream '%s' in vhost '%s': %s deletes its exchange links' queues and their messages when a link is "+
 				"stopped or changed; while the upstream's publishers are paused and those queues are empty, set resource-cleanup-mode to never",
-				p["name"], p["vhost"])
+				p["name"], p["vhost"], m.source.name())
 		}
 	}
 }

@@ -1,12 +1,13 @@
 // Package migrate implements "firemq migrate", which copies a running RabbitMQ broker into FireMQ.
 //
 // A migration changes nothing until its report is confirmed. It then imports the definitions, moves
-// the messages of queues with shovels that run in FireMQ, and copies streams over the stream protocol.
-// RabbitMQ removes a message only after FireMQ has confirmed it. All progress is stored in the two
+// the messages of queues in passes that run in FireMQ, and copies streams over the stream protocol.
+// The source removes a message only after FireMQ has confirmed it. All progress is stored in the two
 // brokers, so another run resumes an interrupted one.
 //
-// A shovel reaches only ready messages. The migration therefore repeats rounds over all queues until
-// surveys of the source find no message in any state.
+// A pass reaches only ready messages. The migration therefore repeats rounds over all queues until
+// surveys of the source find no message in any state. An empty source does not prove that the messages
+// have arrived, so it ends by comparing the counts of both brokers (books.go).
 package migrate
 
 import (
@@ -39,11 +40,14 @@ type migration struct {
 	queues   []*migratedQueue
 	report   migrationReport
 
-	selected  *regexp.Regexp                // --queues
-	planned   map[api.Object]*migratedQueue // the queues to move and the streams to copy
-	passes    int                           // shovels started
-	copied    int64                         // messages of streams
-	verifying bool                          // the last round found nothing to move or to wait for
+	importRefusal error // the import would lose messages
+
+	selected   *regexp.Regexp                // --queues
+	overAMQP10 *regexp.Regexp                // --amqp10-queues
+	planned    map[api.Object]*migratedQueue // the queues to move and the streams to copy
+	passes     int                           // started
+	copied     int64                         // messages of streams
+	verifying  bool                          // the last round found nothing to move or to wait for
 }
 
 type migrationReport struct {
@@ -71,12 +75,19 @@ func (m *migration) run(ctx context.Context) error {
 		return usagef("--queues: %s", err)
 	}
 	m.selected = selected
+	m.overAMQP10, err = regexp.Compile(m.o.AMQP10Queues)
+	if err != nil {
+		return usagef("--amqp10-queues: %s", err)
+	}
 	if m.o.Timeout <= 0 {
 		return usagef("--timeout must be positive")
 	}
 	defer m.source.close()
 	if err := m.source.open(ctx, m.command); err != nil {
 		return err
+	}
+	if o := m.source.overview; m.o.AMQP10Queues != "" && !o.isFireMQ() && strings.HasPrefix(o.Version, "3.") {
+		return usagef("--amqp10-queues needs RabbitMQ 4, because earlier versions store all messages as AMQP 0-9-1; remove the flag")
 	}
 	if err := m.planDefinitions(ctx); err != nil {
 		return err
@@ -98,15 +109,26 @@ func (m *migration) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := m.previewMoves(ctx); err != nil {
+		return err
+	}
+	m.checkProtocols(ctx)
 	m.checkMQTT()
 	if err := m.printReport(); err != nil || m.o.DryRun {
 		return err
+	}
+	if m.importRefusal != nil {
+		return m.importRefusal
 	}
 	if !m.o.Yes && !m.confirmed() {
 		return errors.New("nothing was changed: answer yes, or use --yes")
 	}
 	if !m.o.MessagesOnly {
-		if _, err := m.call("POST", api.Path("definitions"), m.document); err != nil {
+		path := api.Path("definitions")
+		if !m.o.AllowDrops {
+			path += "?" + api.MaxLostParameter + "=0"
+		}
+		if _, err := m.call("POST", path, m.document); err != nil {
 			return fmt.Errorf("import the definitions: %w", err)
 		}
 		if err := m.command.Say("definitions copied"); err != nil || m.o.DefinitionsOnly {
@@ -127,6 +149,15 @@ func (m *migration) request(method, path string, body, into any) error {
 		return err
 	}
 	return json.Unmarshal(p, into)
+}
+
+// delete succeeds also if the object is missing.
+func (m *migration) delete(path string) error {
+	_, err := m.call("DELETE", path, nil)
+	if m.command.IsNotFound(err) {
+		return nil
+	}
+	return err
 }
 
 func (m *migration) warn(format string, args ...any) {
@@ -166,8 +197,8 @@ func (m *migration) planDefinitions(ctx context.Context) error {
 	if !m.o.WithShovels {
 		shovels = m.omit("parameters", "component", "shovel")
 	}
-	if err := m.request("POST", api.Path("check-definitions"), m.document, &m.report.ImportReport); err != nil {
-		return fmt.Errorf("check the definitions: %w", err)
+	if err := m.previewImport(); err != nil {
+		return err
 	}
 	m.explainUpstreams()
 	if keptUser {
@@ -200,7 +231,7 @@ func (m *migration) checkListeners(ctx context.Context) error {
 	seen := map[string]bool{"clustering": true, "clustering/ssl": true, "http/prometheus": true}
 	for _, l := range m.source.overview.Listeners {
 		if !seen[l.Protocol] && own.port(l.Protocol) == 0 {
-			m.warn("RabbitMQ listens for %s on port %d, and this FireMQ broker has no such listener", l.Protocol, l.Port)
+			m.warn("%s listens for %s on port %d, and this FireMQ broker has no such listener", m.source.name(), l.Protocol, l.Port)
 		}
 		seen[l.Protocol] = true
 	}
@@ -208,11 +239,10 @@ func (m *migration) checkListeners(ctx context.Context) error {
 }
 
 func (m *migration) planMessages(ctx context.Context) error {
-	var all []struct {
-		VHost, Name, Type string
-		Exclusive         bool
-		AutoDelete        bool `json:"auto_delete"`
+	if err := m.source.readPolicies(ctx, m.o.VHost); err != nil {
+		return err
 	}
+	var all []sourceQueue
 	if err := m.source.get(ctx, listPath("queues", m.o.VHost)+"?disable_stats=true", &all); err != nil {
 		return err
 	}
@@ -236,7 +266,12 @@ func (m *migration) planMessages(ctx context.Context) error {
 			if err != nil {
 				return fmt.Errorf("%s: %w; check --from-amqp and the user's permissions in that vhost", q, err)
 			}
-			resumed := counts.Consumers == 1 && m.request("GET", q.statusPath(), nil, new(api.Shovel)) == nil
+			q.settings, err = m.source.settingsOf(found)
+			if err != nil {
+				return fmt.Errorf("%s: %w; exclude it with --queues", q, err)
+			}
+			q.amqp10 = m.o.AMQP10Queues != "" && m.overAMQP10.MatchString(q.Name)
+			resumed := counts.Consumers == 1 && m.request("GET", q.shovelPath(), nil, new(api.Shovel)) == nil
 			if counts.Consumers > 0 && !resumed {
 				m.warn("%s has consumers; its migration finishes only after they have stopped", q)
 			}
@@ -251,12 +286,6 @@ func (m *migration) planMessages(ctx context.Context) error {
 	}
 	if m.o.Queues != "" && unselected == len(all) {
 		m.warn("--queues matches no queue of the source")
-	}
-	for _, q := range m.report.Queues {
-		// Other errors can wait for the check before the move, when the queue has been imported.
-		if err := m.checkLimits(ctx, q); wouldDrop(err) {
-			m.warn("%s is not moved: %s", q, err)
-		}
 	}
 	return nil
 }
@@ -311,7 +340,7 @@ func (m *migration) confirmed() bool {
 		fmt.Fprintln(m.o.Err, "FireMQ's users, permissions and policies with the same names will be replaced.")
 	}
 	if !m.o.DefinitionsOnly {
-		fmt.Fprintln(m.o.Err, "The messages of queues will be removed from RabbitMQ.")
+		fmt.Fprintf(m.o.Err, "The messages of queues will be removed from %s.\n", m.source.name())
 	}
 	fmt.Fprint(m.o.Err, "Continue? [y/N] ")
 	answer, _ := bufio.NewReader(m.o.In).ReadString('\n') // no answer declines

@@ -14,11 +14,11 @@ import (
 type Options struct {
 	From, FromAMQP, FromStream, ToStream string
 	FilterProperty                       string
-	VHost, Queues                        string
+	VHost, Queues, AMQP10Queues          string
 	Timeout                              time.Duration // without progress
 
 	Yes, DryRun, DefinitionsOnly, MessagesOnly, WithShovels, JSON bool
-	LeaveMessages, AllowDrops                                     bool
+	LeaveMessages, AllowDrops, AllowExpiry                        bool
 
 	In         io.Reader
 	Out, Err   io.Writer

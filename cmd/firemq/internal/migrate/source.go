@@ -15,6 +15,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/mgmt/api"
@@ -38,6 +39,9 @@ type migrationSource struct {
 	link       *sourceLink // nil, or open in linkVHost
 	linkVHost  string
 	linkName   string // unique to the link
+
+	policies     map[policyScope][]*policy.Policy
+	hasInventory bool // a survey has used it
 
 	lag     time.Duration // for how long a message can be missing from surveys
 	timeout time.Duration // of a request; 0 for requestTimeout
@@ -98,6 +102,17 @@ func (s *migrationSource) open(ctx context.Context, command Command) (err error)
 	return nil
 }
 
+// name is the source in a sentence, where "FireMQ" alone is the destination.
+func (s *migrationSource) name() string {
+	switch {
+	case s.overview.isFireMQ():
+		return "the source FireMQ"
+	case s.overview.Runtime == "": // it has not responded yet
+		return "the source"
+	}
+	return "RabbitMQ"
+}
+
 // apiURL omits the password.
 func (s *migrationSource) apiURL() string {
 	return s.base.Scheme + "://" + s.base.Host + strings.TrimSuffix(s.base.EscapedPath(), "/")
@@ -111,14 +126,14 @@ func (s *migrationSource) get(ctx context.Context, path string, into any) error 
 	address := client.URL + path
 	body, _, err := client.Do(ctx, apiclient.Request{Method: "GET", Path: path})
 	if _, ok := errors.AsType[*apiclient.Unreachable](err); ok {
-		return fmt.Errorf("cannot reach RabbitMQ at %s: %w; check --from and the management plugin", client.URL, err)
+		return fmt.Errorf("cannot reach %s at %s: %w; check --from and the management plugin", s.name(), client.URL, err)
 	}
 	if r, ok := errors.AsType[*apiclient.Refusal](err); ok {
 		status := errNotFound
 		if r.Status != http.StatusNotFound {
 			status = fmt.Errorf("%d %s", r.Status, http.StatusText(r.Status))
 		}
-		return fmt.Errorf("GET %s: %w; --from needs RabbitMQ's management URL and an administrator", address, status)
+		return fmt.Errorf("GET %s: %w; --from needs %s's management URL and an administrator", address, status, s.name())
 	}
 	if err == nil {
 		err = api.Decode(body, into)
@@ -152,7 +167,7 @@ func (s *migrationSource) inspect(ctx context.Context, q *migratedQueue) (counts
 	}
 	if err != nil {
 		s.close()
-		err = fmt.Errorf("cannot query RabbitMQ at %s: %w", s.amqp.Host, err)
+		err = fmt.Errorf("cannot query %s at %s: %w", s.name(), s.amqp.Host, err)
 	}
 	return counts, err
 }

@@ -4,12 +4,14 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"crypto/rand"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
 	"net"
+	"os"
 	"time"
 
 	"github.com/firemq/firemq/internal/frames/chunk"
@@ -26,6 +28,9 @@ type streamClient struct {
 	timeout     time.Duration
 	unwatch     func() bool
 	clusterName string
+
+	subscription string // identifies it in the management API
+	received     int64  // records
 }
 
 // streamCode is a response code other than OK.
@@ -154,20 +159,27 @@ func (c *streamClient) call(key wire.Key, request wire.Frame) (*wire.Decoder, er
 	return d, nil
 }
 
-// lastChunk returns the first offset of a stream's newest chunk, or -1 if the stream is empty.
-func (c *streamClient) lastChunk(stream string) (int64, error) {
+// lastOffset returns an offset of a stream's last delivery, or -1 if the stream is empty. RabbitMQ 4.2
+// reports only the start of the newest chunk, but unlike FireMQ it delivers every chunk in one piece.
+func (c *streamClient) lastOffset(stream string) (int64, error) {
 	d, err := c.call(wire.StreamStats, streamRequest(wire.StreamStats).Text(stream))
 	if err != nil {
 		return 0, err
 	}
-	last := int64(-1)
+	last, committed := int64(-1), int64(-1)
 	for range d.Count() {
 		name, value := d.Text(), int64(d.U64())
 		if name == "last_chunk_id" || name == "committed_chunk_id" {
 			last = max(last, value)
 		}
+		if name == "committed_offset" {
+			committed = value
+		}
 	}
-	return last, nil
+	if last < 0 {
+		return last, nil
+	}
+	return max(last, committed), nil
 }
 
 // subscribe starts at the chunk that contains an offset, or else at the nearest end.
@@ -175,7 +187,9 @@ func (c *streamClient) subscribe(stream string, offset int64) error {
 	const byOffset, credit = 4, 16
 	// RabbitMQ's newest chunk can hold only consumer offsets. By default it is not delivered, and the
 	// end of the stream could then not be told from a slow broker.
-	request := streamRequest(wire.Subscribe).U8(0).Text(stream).U16(byOffset).U64(uint64(offset)).U16(credit).Map("chunk_selector", "all")
+	c.subscription = rand.Text()
+	request := streamRequest(wire.Subscribe).U8(0).Text(stream).U16(byOffset).U64(uint64(offset)).U16(credit).
+		Map("chunk_selector", "all", streamPublisher, c.subscription)
 	_, err := c.call(wire.Subscribe, request)
 	return err
 }
@@ -185,6 +199,13 @@ type streamChunk struct {
 	first, next int64    // offsets
 	messages    [][]byte // none in a chunk of consumer offsets
 	filtered    bool     // a message was published with a filter value
+}
+
+// isSilent waits for input, and reports whether none has arrived in time.
+func (c *streamClient) isSilent(d time.Duration) bool {
+	c.nc.SetReadDeadline(time.Now().Add(d))
+	_, err := c.in.Peek(1)
+	return errors.Is(err, os.ErrDeadlineExceeded)
 }
 
 // nextChunk returns messages that are valid until the connection's next use.
@@ -198,6 +219,7 @@ func (c *streamClient) nextChunk() (streamChunk, error) {
 	if err != nil {
 		return streamChunk{}, err
 	}
+	c.received += delivered.next - delivered.first
 	return delivered, c.send(wire.Begin(nil, wire.Credit, 1).U8(0).U16(1))
 }
 

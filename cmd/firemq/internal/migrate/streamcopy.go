@@ -23,24 +23,27 @@ const (
 
 // The failures that a retry cannot fix.
 var (
-	errOtherContent = errors.New("FireMQ's stream has other messages, or RabbitMQ's stream was recreated; " +
+	errOtherContent = errors.New("FireMQ's stream has other messages, or the source's stream was recreated; " +
 		"delete and declare the stream on FireMQ, or exclude it with --queues")
 	errFilterValues = errors.New("RabbitMQ does not store the filter values of stream protocol publishers; name the " +
 		"application property that has them with --stream-filter-property, or set it to " + noFilterProperty + " to copy without them")
-	errOtherBroker = errors.New("RabbitMQ's stream port belongs to another broker; set --from-stream")
+	errOtherBroker = errors.New("the source's stream port belongs to another broker; set --from-stream")
 )
 
-// streamCopy copies one stream, up to the newest chunk that the source has when the copy connects.
+// streamCopy copies one stream, up to the newest message that the source has when the copy connects.
 type streamCopy struct {
 	*migratedQueue
+	source         *migrationSource
 	from, to       *linkdef.URI
 	clusterName    string // that the source must have; "": any
 	filterProperty string
 	progress       func() // called after each confirmed batch
 
-	last   int64 // the source's newest chunk; it never decreases, because a recovering source reports none
+	last   int64 // see lastOffset; it never decreases, because a recovering source reports none
 	copied int64
-	hasGap bool // retention removed messages from the source before they were copied
+
+	skipped   [][2]int64 // ranges of offsets since checkedAt
+	checkedAt time.Time
 
 	// The state of one attempt.
 	dest    *streamClient
@@ -52,15 +55,15 @@ type streamCopy struct {
 func (s *streamCopy) attempt(ctx context.Context) error {
 	src, err := dialStream(ctx, s.from)
 	if err != nil {
-		return onRabbitMQ(err)
+		return s.onSource(err)
 	}
 	defer src.close()
 	if s.clusterName != "" && src.clusterName != "" && src.clusterName != s.clusterName {
 		return errOtherBroker
 	}
-	last, err := src.lastChunk(s.Name)
+	last, err := src.lastOffset(s.Name)
 	if err != nil {
-		return onRabbitMQ(err)
+		return s.onSource(err)
 	}
 	s.last = max(s.last, last)
 	if s.last < 0 && s.Messages == 0 {
@@ -80,25 +83,37 @@ func (s *streamCopy) attempt(ctx context.Context) error {
 	case err != nil:
 		return onFireMQ(err)
 	case s.last < 0:
-		return onRabbitMQ(errors.New("the stream is not ready"))
+		return s.onSource(errors.New("the stream is not ready"))
 	case next == 0 && tail != nil:
 		return errOtherContent
 	}
 	err = src.subscribe(s.Name, min(max(next-1, 0), s.last))
 	if err != nil {
-		return onRabbitMQ(err)
+		return s.onSource(err)
 	}
 	s.batch = streamBatch{}
 	s.largest = 0
-	return s.copyFrom(src, next, tail)
+	s.skipped = nil
+	s.copy.open = 0
+	err = s.copyFrom(ctx, src, next, tail)
+	if err == nil {
+		err = s.flush()
+	}
+	if err == nil {
+		err = s.checkSkipped(ctx)
+	}
+	return err
 }
 
-func onRabbitMQ(err error) error { return fmt.Errorf("on RabbitMQ (--from-stream): %w", err) }
-func onFireMQ(err error) error   { return fmt.Errorf("on FireMQ (--to-stream): %w", err) }
+func (s *streamCopy) onSource(err error) error {
+	return fmt.Errorf("on %s (--from-stream): %w", s.source.name(), err)
+}
+
+func onFireMQ(err error) error { return fmt.Errorf("on FireMQ (--to-stream): %w", err) }
 
 // lastMessage returns the newest message of the destination, or nil.
 func (s *streamCopy) lastMessage(ctx context.Context) ([]byte, error) {
-	last, err := s.dest.lastChunk(s.Name)
+	last, err := s.dest.lastOffset(s.Name)
 	if err != nil || last < 0 {
 		return nil, err
 	}
@@ -123,16 +138,22 @@ func (s *streamCopy) lastMessage(ctx context.Context) ([]byte, error) {
 
 // copyFrom publishes the messages from the offset next on. tail is the destination's newest message,
 // which must equal the source's message before next.
-func (s *streamCopy) copyFrom(src *streamClient, next int64, tail []byte) error {
+func (s *streamCopy) copyFrom(ctx context.Context, src *streamClient, next int64, tail []byte) error {
 	diverged := false
 	for {
-		c, err := src.nextChunk()
-		if err != nil {
-			return onRabbitMQ(err)
+		c, err := s.nextChunk(ctx, src)
+		if err == nil && time.Since(s.checkedAt) >= migrationPoll {
+			err = s.checkSkipped(ctx)
 		}
-		if next > 0 && c.first > next {
-			s.hasGap = true
+		switch {
+		case err != nil:
+			return s.onSource(err)
+		case c == nil && next > s.last+1 && src.received == 0:
+			return errOtherContent
+		case c == nil:
+			return nil
 		}
+		s.skip(next, c.first)
 		known := int(min(max(next-c.first, 0), int64(len(c.messages))))
 		if known > 0 && c.first+int64(known) == next {
 			diverged = !bytes.Equal(c.messages[known-1], tail)
@@ -149,7 +170,7 @@ func (s *streamCopy) copyFrom(src *streamClient, next int64, tail []byte) error 
 			return errOtherContent
 		}
 		if c.next > s.last {
-			return s.flush()
+			return nil
 		}
 		next = max(next, c.next)
 	}
@@ -203,6 +224,7 @@ func (s *streamCopy) flush() error {
 	if err != nil {
 		return onFireMQ(err)
 	}
+	s.copy.confirmed += s.batch.count
 	s.copied += int64(s.batch.count)
 	s.batch = streamBatch{entries: s.batch.entries[:0]}
 	s.progressed = time.Now()

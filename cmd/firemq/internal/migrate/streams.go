@@ -71,7 +71,11 @@ func (m *migration) findStreamListeners(ctx context.Context, own *brokerOverview
 func (m *migration) planStream(ctx context.Context, q *migratedQueue) error {
 	q.stream = true
 	if m.fromStream.url == nil {
-		m.warn("%s is not copied: enable the source's stream listener (RabbitMQ's plugin rabbitmq_stream), or set --from-stream", q)
+		how := "RabbitMQ's plugin rabbitmq_stream"
+		if m.source.overview.isFireMQ() {
+			how = "--stream 5552"
+		}
+		m.warn("%s is not copied: enable the source's stream listener (%s), or set --from-stream", q, how)
 		return nil
 	}
 	if m.toStream.url == nil {
@@ -93,8 +97,8 @@ func (m *migration) planStream(ctx context.Context, q *migratedQueue) error {
 	}
 	q.Messages = counts.Messages
 	if m.report.Streams == nil {
-		m.note("streams stay on RabbitMQ; their copies get new offsets from 0 and the time of the copy, " +
-			"and stored consumer offsets and publisher sequences are not copied")
+		m.note("streams stay on %s; their copies get new offsets from 0 and the time of the copy, "+
+			"and stored consumer offsets and publisher sequences are not copied", m.source.name())
 	}
 	m.report.Streams = append(m.report.Streams, q)
 	m.planned[q.object()] = q
@@ -104,7 +108,7 @@ func (m *migration) planStream(ctx context.Context, q *migratedQueue) error {
 // hasOtherContent reports whether FireMQ's stream has messages and no migration has written to it.
 func (m *migration) hasOtherContent(q *migratedQueue) (bool, error) {
 	var existing struct{ Messages int }
-	err := m.request("GET", api.Path("queues", q.VHost, q.Name)+"?columns=messages", nil, &existing)
+	err := m.request("GET", q.queuePath()+"?columns=messages", nil, &existing)
 	if m.command.IsNotFound(err) || err == nil && existing.Messages == 0 {
 		return false, nil
 	}
@@ -133,7 +137,7 @@ func (m *migration) copyStreams(ctx context.Context) error {
 
 // copyStream retries until the stream has made no progress for the timeout.
 func (m *migration) copyStream(ctx context.Context, q *migratedQueue) (copied int64, err error) {
-	s := &streamCopy{migratedQueue: q, filterProperty: m.o.FilterProperty, last: -1}
+	s := &streamCopy{migratedQueue: q, source: &m.source, filterProperty: m.o.FilterProperty, last: -1}
 	s.from, err = linkdef.ParseURI(withVHost(*m.fromStream.url, q.VHost))
 	if err != nil {
 		return 0, err
@@ -153,8 +157,16 @@ func (m *migration) copyStream(ctx context.Context, q *migratedQueue) (copied in
 			shown = time.Now()
 		}
 	}
+	removed := q.copy.removed
 	for {
-		err = s.attempt(ctx)
+		err = nil
+		if q.copy.before == nil {
+			err = m.request("GET", q.queuePath(), nil, &q.copy.before)
+		}
+		if err == nil || m.command.IsNotFound(err) { // an empty stream needs no copy
+			err = s.attempt(ctx)
+		}
+		q.copy.complete = err == nil
 		if err == nil || isFinal(err) || ctx.Err() != nil {
 			break
 		}
@@ -165,8 +177,8 @@ func (m *migration) copyStream(ctx context.Context, q *migratedQueue) (copied in
 		}
 		time.Sleep(migrationPoll)
 	}
-	if s.hasGap {
-		fmt.Fprintf(m.o.Err, "warning: %s: RabbitMQ's retention removed messages before they were copied, so the copy has a gap\n", q)
+	if q.copy.removed > removed {
+		fmt.Fprintf(m.o.Err, "warning: %s: %s's retention removed messages before they were copied, so the copy has a gap\n", q, m.source.name())
 	}
 	return s.copied, err
 }

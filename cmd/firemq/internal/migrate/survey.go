@@ -49,6 +49,7 @@ func (s *migrationSource) survey(ctx context.Context, vhost string) ([]api.Conte
 		if err != nil {
 			return nil, err
 		}
+		s.hasInventory = true
 		all = append(all, inventory.Objects...)
 	}
 	return all, nil
