@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/firemq/firemq/broker"
@@ -95,9 +96,11 @@ func readRecord(read func(broker.RecordID) ([]byte, error), id broker.RecordID) 
 // load restores the vhost's sessions and retained messages.
 func (v *vhost) load() error {
 	var remapped []staleBinding
+	recovered := v.state.Recovered()
 	for _, id := range v.state.Records() {
 		r, err := readRecord(v.state.Read, id)
-		if err != nil {
+		// A newer record, such as the deduplication key of a dead letter, may be uncommitted.
+		if err != nil && slices.Contains(recovered, id) {
 			return err
 		}
 		switch r.Kind {
