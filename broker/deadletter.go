@@ -12,6 +12,7 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/dedup"
 	"github.com/firemq/firemq/internal/flow"
 )
 
@@ -206,6 +207,7 @@ type deadRoute struct {
 	key, blind []byte
 	properties *table.Properties
 	deaths     int
+	claims     dedup.Claims
 }
 
 // routeDeadLetter routes a loaded message with the given settings, which have a dead-letter exchange.
@@ -227,13 +229,14 @@ func routeDeadLetter(d *deadItem, s *policy.Settings, now int64) (deadRoute, err
 	deaths := headers.AddDeath(&p, headers.Death{Reason: reasons[d.Reason], Queue: q.name, Exchange: string(m.Exchange()), Keys: seen, Seconds: now / 1000}, headers.OwnDeaths(&m.Attributes))
 
 	var queues []*Queue
-	if v := b.findVHost(q.vhost); v != nil {
-		queues, _ = b.routes.RouteKeys(nil, v.name, *s.DeadLetterExchange, keys, republished{decoded{&p}, b, v})
+	routed := &republished{decoded{p: &p}, b, b.findVHost(q.vhost)}
+	if routed.vhost != nil {
+		queues, _ = b.routes.RouteKeys(nil, q.vhost, *s.DeadLetterExchange, keys, routed)
 	}
 	if d.Reason != queue.Rejected {
 		queues = slices.DeleteFunc(queues, func(to *Queue) bool { return headers.Cycle(deaths, to.name) })
 	}
-	return deadRoute{queues, *s.DeadLetterExchange, keys[0], blind, &p, len(deaths)}, nil
+	return deadRoute{queues, *s.DeadLetterExchange, keys[0], blind, &p, len(deaths), routed.Claims}, nil
 }
 
 // deadLetterOf returns the copy of m that the targets receive.
@@ -267,7 +270,7 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 		return t.drop(d)
 	}
 	out := route.deadLetterOf(b, m)
-	pub := publish{msg: out, queues: kept, dead: true}
+	pub := publish{msg: out, queues: kept, claims: route.claims, dead: true}
 	if !t.reservePublish(&pub) {
 		if d.Entry.Seq == 0 { // a refused publish has no queue to wait in
 			b.disk.addOwn(pub)
@@ -299,7 +302,10 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 }
 
 // decoded is a message whose properties are, as route.Message.
-type decoded struct{ p *table.Properties }
+type decoded struct {
+	dedup.Claims
+	p *table.Properties
+}
 
 func (d decoded) Headers() table.Table         { return d.p.Headers }
 func (d decoded) Properties() table.Properties { return *d.p }

@@ -5,9 +5,7 @@ import (
 
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/message"
-	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/dedup"
-	"github.com/firemq/firemq/route"
 )
 
 // A queue that de-duplicates has a window of the keys of the messages that it took. A publish with a
@@ -103,18 +101,4 @@ func (q *Queue) rewindow(cfg dedup.Config, now int64) {
 	case q.window == nil || !q.window.Configure(cfg, now):
 		q.window = dedup.New(cfg)
 	}
-}
-
-// keepCacheInMemory replaces x-cache-persistence=disk in a new exchange. The exchange caches a key before
-// its message is stored, so a key that survived a crash could drop the retry of a lost message. The API
-// then shows the real behaviour, and earlier releases, which refuse disk, can read the definition.
-func (b *Broker) keepCacheInMemory(vhost string, kind route.Kind, x *Exchange) {
-	const key = "x-cache-persistence"
-	if v, _ := x.Args.Get(key); kind != route.Deduplication || v.Str != "disk" {
-		return
-	}
-	x.Args = slices.Clone(x.Args)
-	x.Args.Set(key, table.StringValue("memory"))
-	b.log.Warn("exchange uses x-cache-persistence=memory instead of disk; deduplicate in a queue to keep keys across restarts",
-		"exchange", x.Name, "vhost", vhost)
 }

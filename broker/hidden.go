@@ -39,12 +39,17 @@ func (b *Broker) ensureHidden(v *VHost, name string, format int) (*Queue, *Error
 	if b.topo.vhosts[v.name] != v {
 		return nil, refuse(NotAllowed, "vhost %s not found", v.name)
 	}
+	return b.topo.declareHidden(v, name), nil
+}
+
+// declareHidden is the part of ensureHidden that needs the topology lock.
+func (t *topology) declareHidden(v *VHost, name string) *Queue {
 	if v.hidden[name] == nil {
-		q := b.makeQueue(&QueueDef{VHost: v.name, Name: name}, nil)
+		q := t.b.makeQueue(&QueueDef{VHost: v.name, Name: name}, nil)
 		q.durable = true
-		b.topo.mustCommit(&change{Op: catalog.OpDeclareQueue, VHost: v.name, Local: changeState{queue: q}})
+		t.mustCommit(&change{Op: catalog.OpDeclareQueue, VHost: v.name, Local: changeState{queue: q}})
 	}
-	return v.hidden[name], nil
+	return v.hidden[name]
 }
 
 // storedQueue finds a queue by the name in its definition. Unlike clients, it sees hidden queues.

@@ -329,6 +329,9 @@ func (t *topology) addExchange(v *VHost, declared Exchange) error {
 	} else {
 		t.b.routes.AddExchange(v.name, x.Name, kind, x.Args)
 	}
+	if catalog.HasDiskCache(&x.Exchange) && t.b.store.Durable() {
+		t.addDiskCache(v, x)
+	}
 	t.governExchange(v, x)
 	return nil
 }
@@ -367,6 +370,9 @@ func (t *topology) removeExchange(v *VHost, x *liveExchange) route.Remains[*Queu
 	v.listedExchanges.Delete(x.Name)
 	t.arguments.Add(-x.kept)
 	t.b.activity.exchanges.Remove(x.stats)
+	if x.cache != nil {
+		x.cache.Delete()
+	}
 	if q := v.hidden[holderPrefix+x.Name]; q != nil {
 		q.scheduleHolderCheck()
 	}

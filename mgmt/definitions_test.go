@@ -403,9 +403,10 @@ func TestImportFromTheDeduplicationPlugin(t *testing.T) {
 	plain.responds("POST /check-definitions/%2F", file, 200, `"warnings":[]`)
 
 	exchange := object{"name": "x", "type": "x-message-deduplication", "arguments": object{"x-cache-size": 5, "x-cache-persistence": "disk"}}
-	c.responds("POST /check-definitions/%2F", object{"exchanges": []object{exchange}}, 200, "a restart clears its cache")
+	c.responds("POST /check-definitions/%2F", object{"exchanges": []object{exchange}}, 200, `"warnings":[]`)
 	c.responds("PUT /exchanges/%2F/x", exchange, 201)
 	c.responds("PUT /exchanges/%2F/x", exchange, 204)
-	c.responds("GET /exchanges/%2F/x", nil, 200, `"x-cache-persistence":"memory"`)
+	c.responds("GET /exchanges/%2F/x", nil, 200, `"x-cache-persistence":"disk"`)
+	c.responds("GET /definitions", nil, 200, `"x-cache-persistence":"disk"`)
 	c.responds("PUT /policies/%2F/p", object{"pattern": "", "definition": object{"x-message-deduplication": 1}}, 400, "not a valid message deduplication")
 }

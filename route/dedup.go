@@ -3,7 +3,6 @@ package route
 import (
 	"fmt"
 	"strconv"
-	"sync"
 
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/dedup"
@@ -13,21 +12,32 @@ import (
 // The key is known from the moment at which it is matched, whatever becomes of the message.
 type dedupIndex[Q comparable] struct {
 	fanoutIndex[Q]
+	cache *dedup.Cache
+}
 
-	mu     sync.Mutex    // a leaf, below the lock of the exchange's shard
-	window *dedup.Window // guarded by mu
-	seq    uint64        // of its latest key; guarded by mu
+// DeduplicationCache returns the keys of a Deduplication exchange, or nil. Its type is internal to FireMQ.
+func (t *Table[Q]) DeduplicationCache(vhost, exchange string) *dedup.Cache {
+	ex := t.exchange(vhost, exchange)
+	if ex == nil {
+		return nil
+	}
+	ex.sh.mu.RLock()
+	defer ex.sh.mu.RUnlock()
+	if x, ok := ex.index.(*dedupIndex[Q]); ok {
+		return x.cache
+	}
+	return nil
 }
 
 // cacheTTL is the header by which a message says how long its key is known, and the exchange's argument.
 const cacheTTL = "x-cache-ttl"
 
 func (x *dedupIndex[Q]) match(w *walk[Q]) bool {
-	return x.first(w.headers, w.t.Now()) && x.fanoutIndex.match(w)
+	return x.first(w.headers, w.t.Now(), w.claimant) && x.fanoutIndex.match(w)
 }
 
 // first says whether a message is no repetition, and remembers it.
-func (x *dedupIndex[Q]) first(headers table.Table, now int64) bool {
+func (x *dedupIndex[Q]) first(headers table.Table, now int64, m dedup.Claimant) bool {
 	v, _ := headers.Get(dedup.DefaultHeader)
 	key := dedup.KeyIn(v)
 	if key == (dedup.Key{}) {
@@ -37,18 +47,11 @@ func (x *dedupIndex[Q]) first(headers table.Table, now int64) bool {
 	if v, ok := headers.Get(cacheTTL); ok {
 		ttl, _ = positive(v)
 	}
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if _, known := x.window.Find(key, now); known {
-		return false
-	}
-	x.seq++
-	x.window.AddFor(key, dedup.Original{Seq: x.seq, Pos: dedup.Never}, now, ttl)
-	return true
+	return x.cache.Admit(key, now, ttl, m)
 }
 
-// newWindow reads the arguments of an exchange. The texts are the plugin's.
-func newWindow(args table.Table) (*dedup.Window, error) {
+// newKeyCache reads the arguments of an exchange. The texts are the plugin's.
+func newKeyCache(args table.Table) (*dedup.Cache, error) {
 	cfg := dedup.Config{On: true, By: dedup.DefaultHeader, TTL: dedup.Forever}
 	size, _ := args.Get("x-cache-size")
 	switch n, ok := positive(size); {
@@ -65,11 +68,11 @@ func newWindow(args table.Table) (*dedup.Window, error) {
 		}
 	}
 	switch v, ok := args.Get("x-cache-persistence"); {
-	case !ok || v.Kind == table.String && (v.Str == "memory" || v.Str == "disk"): // the broker replaces disk
+	case !ok || v.Kind == table.String && (v.Str == "memory" || v.Str == "disk"): // the broker stores the keys
 	default:
 		return nil, &ArgumentError{"Invalid argument, 'x-cache-persistence' must be either 'disk' or 'memory'"}
 	}
-	return dedup.New(cfg), nil
+	return dedup.NewCache(cfg), nil
 }
 
 // positive reads an integer greater than 0, which may be spelt as a string.

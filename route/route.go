@@ -84,6 +84,7 @@ const (
 	readsProperties
 	readsChance    // nothing of the message
 	readsDiversion // see Diverter
+	readsClaimant  // see dedup.Claimant
 )
 
 // newIndex makes the index of an exchange, and says what it reads.
@@ -105,8 +106,8 @@ func newIndex[Q comparable](k Kind, args table.Table) (x index[Q], r reads, err 
 	case Random, LocalRandom: // all is local here
 		return &randomIndex[Q]{}, readsChance, nil
 	case Deduplication:
-		window, err := newWindow(args)
-		return &dedupIndex[Q]{window: window}, readsHeaders, err
+		cache, err := newKeyCache(args)
+		return &dedupIndex[Q]{cache: cache}, readsHeaders | readsClaimant, err
 	case FederationUpstream:
 		x, err := newFederationIndex[Q](args)
 		return x, readsHeaders, err

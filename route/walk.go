@@ -7,6 +7,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/dedup"
 )
 
 // keepScratch is the length up to which a router's scratch lists and sets are kept for reuse.
@@ -23,6 +24,8 @@ type walk[Q comparable] struct {
 	headers table.Table
 	props   table.Properties
 	known   reads // what can be read; headers and props are this message's as far as they are in it
+
+	claimant dedup.Claimant // this message, or nil
 
 	out   []Q // the caller's list; the set found so far is out[base:]
 	base  int
@@ -80,6 +83,7 @@ func (w *walk[Q]) end() []Q {
 	w.out, w.keys, w.one[0] = nil, nil, nil
 	if w.known != 0 {
 		w.headers, w.props, w.known = nil, table.Properties{}, 0
+		w.claimant = nil
 	}
 	w.found = emptied(w.found)
 	w.reached = emptied(w.reached)
@@ -159,6 +163,9 @@ func (w *walk[Q]) read(what reads, m Message) {
 	}
 	if more&readsProperties != 0 {
 		w.props = m.Properties()
+	}
+	if more&readsClaimant != 0 {
+		w.claimant, _ = m.(dedup.Claimant)
 	}
 	w.known |= more
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/vfs"
@@ -109,6 +110,7 @@ func Encode(w io.Writer, s *broker.Snapshot) error {
 	exchanges := slices.Concat(s.Exchanges, s.NonDurableExchanges)
 	for i := range exchanges {
 		exchanges[i].Durable = i < len(s.Exchanges)
+		exchanges[i].Exchange = catalog.ToStored(exchanges[i].Exchange)
 	}
 	slices.SortFunc(exchanges, func(a, b broker.ExchangeDef) int {
 		return compare(a.VHost, b.VHost, a.Name, b.Name)
@@ -243,6 +245,7 @@ func Decode(p []byte) (broker.Snapshot, error) {
 		}
 		stored := broker.ExchangeDef{VHost: x.VHost, Exchange: broker.Exchange{
 			Name: x.Name, Type: x.Type, Durable: x.Durable, AutoDelete: x.AutoDelete, Internal: x.Internal, Args: args}}
+		stored.Exchange = catalog.FromStored(stored.Exchange)
 		if x.Durable {
 			s.Exchanges = append(s.Exchanges, stored)
 		} else {

@@ -63,9 +63,6 @@ func (m *importer) readExchange(b jsonobject.Object) {
 		m.fault("%s", bad.Text)
 		return
 	}
-	if kind == "x-message-deduplication" && stringArgument(b, "x-cache-persistence") == "disk" {
-		m.warn("exchange '%s' in vhost '%s' gets x-cache-persistence=memory instead of disk, so a restart clears its cache", name, vhost)
-	}
 	m.exchanges = append(m.exchanges, inVHost[broker.ExchangeDeclare]{vhost, d})
 }
 

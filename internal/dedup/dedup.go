@@ -1,5 +1,5 @@
 // Package dedup remembers which messages a queue has taken, by a key that their publishers gave them,
-// so that a repetition is known.
+// so that a repetition is known. A Cache does the same for an exchange.
 //
 // A Window is a state machine without lock, clock or I/O, like queue.Queue: its owner holds the
 // queue's mutex around every call and passes the time in, in Unix ms.
@@ -93,6 +93,8 @@ type Window struct {
 	head  int            // index of the oldest
 	n     int            // entries in use, dead ones too
 	stamp int64          // the latest time, so that entries age in order; see rewind
+
+	onRemove func(Original) // called for each forgotten key; may be nil
 }
 
 type entry struct {
@@ -261,6 +263,9 @@ func (w *Window) kill(i int) {
 	if e.key == (Key{}) {
 		return
 	}
+	if w.onRemove != nil {
+		w.onRemove(e.Original)
+	}
 	delete(w.seqs, e.key)
 	e.key = Key{}
 }
@@ -312,9 +317,15 @@ type Saved struct {
 //	  varint   its time's distance from the one before, in ms
 //	  16 bytes the key, little-endian, high half first
 func (w *Window) Append(dst []byte, before uint64) []byte {
+	dst, _ = w.appendRange(dst, 0, w.n, before)
+	return dst
+}
+
+// appendRange is Append for the places [from, to). It also returns the number of keys.
+func (w *Window) appendRange(dst []byte, from, to int, before uint64) ([]byte, uint64) {
 	n := uint64(0)
 	each := func(f func(*entry)) {
-		for i := range w.n {
+		for i := from; i < to; i++ {
 			if e := w.at(i); e.key != (Key{}) && e.Pos != 0 && e.Pos < before {
 				f(e)
 			}
@@ -330,7 +341,7 @@ func (w *Window) Append(dst []byte, before uint64) []byte {
 		dst = binary.LittleEndian.AppendUint64(dst, e.key.lo)
 		last = *e
 	})
-	return dst
+	return dst, n
 }
 
 // ErrSaved is what Read gives for bytes that Append did not write.

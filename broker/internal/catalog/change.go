@@ -91,7 +91,7 @@ func (c *Change[L]) Encode() ([]byte, error) {
 	}
 	switch {
 	case c.Exchange != nil:
-		out.Exchange = new(*c.Exchange)
+		out.Exchange = new(ToStored(*c.Exchange))
 		moveArgs(&out.Exchange.Args)
 	case c.Queue != nil:
 		out.Queue = new(*c.Queue)
@@ -122,6 +122,7 @@ func Decode[L any](record []byte) (*Change[L], error) {
 	switch {
 	case c.Exchange != nil:
 		c.Exchange.Args = args
+		*c.Exchange = FromStored(*c.Exchange)
 	case c.Queue != nil:
 		c.Queue.Args = args
 	case c.Binding != nil:

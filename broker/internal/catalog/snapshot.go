@@ -54,7 +54,8 @@ type Exchange struct {
 	Internal   bool
 	Args       table.Table
 
-	routesWhenDue bool // see ForView; not stored
+	routesWhenDue bool   // see ForView; not stored
+	cacheID       string // see CacheID
 }
 
 // ForView returns x with the result for RoutesWhenDue. The flag cannot be a field of
