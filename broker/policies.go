@@ -34,7 +34,7 @@ func newEffective(b *Broker, own *policy.Settings, g Governing) *effective {
 }
 
 func (b *Broker) compatibility() policy.Compatibility {
-	return policy.Compatibility{Series: b.opt.Compatibility, Extensions: b.Extensions()}
+	return policy.Compatibility{Series: b.opt.Compatibility, Extensions: b.Extensions(), LegacyDeduplication: b.LegacyDeduplication()}
 }
 
 // DeliveryLimit is the effective delivery limit, or queue.None.

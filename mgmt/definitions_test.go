@@ -401,6 +401,11 @@ func TestImportFromTheDeduplicationPlugin(t *testing.T) {
 	file["rabbit_version"] = "4.2.5"
 	c.responds("POST /check-definitions/%2F", file, 200, "duplicates of acknowledged messages")
 	plain.responds("POST /check-definitions/%2F", file, 200, `"warnings":[]`)
+	options := server.Options{HTTP: "127.0.0.1:0", Ephemeral: true, NoExtensions: true}
+	options.Rules.LegacyDeduplication = true
+	legacy := startWith(t, options)
+	legacy.responds("POST /check-definitions/%2F", file, 200, "duplicates of acknowledged messages")
+	legacy.responds("POST /check-definitions/%2F", file, 200, "no effect with --legacy-deduplication")
 
 	exchange := object{"name": "x", "type": "x-message-deduplication", "arguments": object{"x-cache-size": 5, "x-cache-persistence": "disk"}}
 	c.responds("POST /check-definitions/%2F", object{"exchanges": []object{exchange}}, 200, `"warnings":[]`)

@@ -31,6 +31,11 @@ var ruleSettings = []Setting{
 		Help:  "suspend message TTLs, queue expiry, and stream retention and compaction, so that a restored copy keeps its data",
 		apply: field(func(c *Config) *bool { return &c.Options.Rules.NoExpiry }, parseBool),
 	},
+	{
+		Flag: "legacy-deduplication", Section: "compat", Key: "legacy_deduplication", Default: "false", kind: boolean,
+		Help:  "apply x-cache-size and x-cache-ttl to queues even without extensions, and ignore the policy key x-message-deduplication",
+		apply: field(func(c *Config) *bool { return &c.Options.Rules.LegacyDeduplication }, parseBool),
+	},
 	countLimit("vhosts", "vhosts", func(c *Config) *int { return &c.Options.Rules.MaxVHosts }),
 	countLimit("queues", "queues in all vhosts", func(c *Config) *int { return &c.Options.Rules.MaxQueues }),
 	countLimit("exchanges", "exchanges in all vhosts", func(c *Config) *int { return &c.Options.Rules.MaxExchanges }),

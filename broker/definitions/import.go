@@ -447,6 +447,9 @@ func (m *importer) readPolicy(b, value jsonobject.Object, operator bool) {
 	if p.RabbitMQSemantics() && p.LimitsClassicQueues() && m.b.Extensions() {
 		m.notes = append(m.notes, what+" has delivery-limit and, as in RabbitMQ, does not apply to classic queues")
 	}
+	if _, ok := p.Definition.Get("x-message-deduplication"); ok && m.b.LegacyDeduplication() {
+		m.warn("%s has the key x-message-deduplication, which has no effect with --legacy-deduplication; use message-deduplication", what)
+	}
 	if err := policy.CheckOffloading(nil, p.Definition, m.b.HasBucket()); err != nil {
 		m.warn("%s has a key without effect: %v", what, err)
 	}

@@ -66,13 +66,16 @@ const MQTTQueuePrefix = "mqtt-"
 type Compatibility struct {
 	Series     Series
 	Extensions bool
+	// LegacyDeduplication always applies the cache arguments of a queue, and ignores pluginKey.
+	LegacyDeduplication bool
 }
 
 // Resolve returns the settings of a queue, given those of its arguments. definition is the Effective
 // one of its policies, which may be nil. The result for an empty definition can replace own.
 func (c Compatibility) Resolve(own *Settings, definition table.Table, user, operator *Policy) Settings {
 	s := *own
-	if !c.Extensions {
+	s.dedup.legacy = c.LegacyDeduplication
+	if !c.Extensions && !c.LegacyDeduplication {
 		s.followPlugin()
 	}
 	if len(definition) > 0 {

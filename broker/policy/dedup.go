@@ -17,6 +17,7 @@ type dedupSettings struct {
 	size, ttl int64 // 0: not set
 	by        string
 	plugin    bool // see followPlugin
+	legacy    bool // see Compatibility.LegacyDeduplication
 }
 
 // readDedup reads what has been checked.

@@ -126,6 +126,9 @@ func (s *Settings) missingPrerequisite(key string, v table.Value) string {
 			return "a stream cannot be federated; federate its exchange"
 		}
 	case pluginKey:
+		if s.dedup.legacy {
+			return "compat.legacy_deduplication is set; use the key message-deduplication"
+		}
 		if s.Type != Classic {
 			return "applies only to classic queues"
 		}

@@ -330,7 +330,7 @@ func (s Settings) With(definition table.Table) Settings {
 		s.ConsumerTimeout = shorter(s.ConsumerTimeout, n)
 	}
 	s.Retry = s.Retry.with(definition, "")
-	if v, ok := definition.Get(pluginKey); ok && s.Type == Classic {
+	if v, ok := definition.Get(pluginKey); ok && s.Type == Classic && !s.dedup.legacy {
 		s.dedup.on = new(isOn(v)) // the plugin prefers the policy to the argument
 		s.followPlugin()
 	}
