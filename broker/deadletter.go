@@ -211,7 +211,8 @@ type deadRoute struct {
 }
 
 // routeDeadLetter routes a loaded message with the given settings, which have a dead-letter exchange.
-func routeDeadLetter(d *deadItem, s *policy.Settings, now int64) (deadRoute, error) {
+// trial is nil unless the route is only previewed.
+func routeDeadLetter(d *deadItem, s *policy.Settings, now int64, trial dedup.Trial) (deadRoute, error) {
 	b, q, m := d.q.b, d.q, d.Entry.Msg
 	p, err := b.properties(m)
 	if err != nil {
@@ -229,7 +230,7 @@ func routeDeadLetter(d *deadItem, s *policy.Settings, now int64) (deadRoute, err
 	deaths := headers.AddDeath(&p, headers.Death{Reason: reasons[d.Reason], Queue: q.name, Exchange: string(m.Exchange()), Keys: seen, Seconds: now / 1000}, headers.OwnDeaths(&m.Attributes))
 
 	var queues []*Queue
-	routed := &republished{decoded{p: &p}, b, b.findVHost(q.vhost)}
+	routed := &republished{decoded{p: &p, trial: trial}, b, b.findVHost(q.vhost)}
 	if routed.vhost != nil {
 		queues, _ = b.routes.RouteKeys(nil, q.vhost, *s.DeadLetterExchange, keys, routed)
 	}
@@ -253,7 +254,7 @@ func (r *deadRoute) deadLetterOf(b *Broker, m *message.Message) *message.Message
 // deadLetter publishes one message to its queue's dead-letter exchange. An error means that the
 // queue must keep the message. Under the at-most-once strategy a missing or full target is not an error.
 func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
-	route, err := routeDeadLetter(d, s, t.now)
+	route, err := routeDeadLetter(d, s, t.now, nil)
 	if err != nil {
 		return err
 	}
@@ -304,9 +305,11 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 // decoded is a message whose properties are, as route.Message.
 type decoded struct {
 	dedup.Claims
-	p *table.Properties
+	p     *table.Properties
+	trial dedup.Trial // nil unless it is only previewed
 }
 
+func (d decoded) Trial() dedup.Trial           { return d.trial }
 func (d decoded) Headers() table.Table         { return d.p.Headers }
 func (d decoded) Properties() table.Properties { return *d.p }
 

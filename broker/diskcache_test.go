@@ -150,3 +150,21 @@ func TestDiskCacheAcrossPowerCuts(t *testing.T) {
 		}
 	}
 }
+
+func TestPreviewAddsNoKeysToAnExchange(t *testing.T) {
+	n := newTestNode(t)
+	n.declareDiskCache()
+	n.classic("source", word("x-dead-letter-exchange", "x"))
+	for _, key := range []string{"a", "b", "a"} {
+		n.publishKey("source", key, true, header(key))
+	}
+	n.commit()
+	u := n.policyUpdate("source", number("max-length", 0))
+	for range 2 {
+		n.expectPreview(u.Run,
+			"Queue 'source' loses 1 message (1 ready). It dead-letters 2 messages. Policy 'p' applies.",
+			"Queue 'q' loses no messages. It receives 2 messages.")
+	}
+	n.ok(u.Run(nil))
+	n.expectBodies("q", []string{"a", "b"})
+}

@@ -7,6 +7,7 @@ import (
 	"github.com/firemq/firemq/broker/internal/inventory"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/internal/dedup"
 )
 
 // forecastTime bounds the reading of dead letters for one preview. Those that remain count as lost.
@@ -26,6 +27,7 @@ type forecast struct {
 	// rerouted means that the action also changes routes, so today's say nothing about dead letters.
 	rerouted bool
 	reached  map[Object]map[string]bool // the queues behind an exchange; see feeds
+	keys     dedup.Trial                // that deduplication exchanges would gain
 
 	guarded *transfer        // the action, if it stops at a loss; see transferguard.go
 	latest  *message.Message // the message that guarded is adding
@@ -74,7 +76,7 @@ const maxUntried = 1024
 
 func newForecast(b *Broker) *forecast {
 	return &forecast{
-		b: b, now: b.opt.Now(), deadline: time.Now().Add(forecastTime),
+		b: b, now: b.opt.Now(), deadline: time.Now().Add(forecastTime), keys: dedup.Trial{},
 		settings: map[*Queue]*effective{}, untrimmed: map[*Queue]bool{}, queues: map[*Queue]*queueForecast{},
 		lineages: make([]lineage, 1), lineageIDs: map[lineage]uint16{}, reached: map[Object]map[string]bool{},
 	}
@@ -270,9 +272,14 @@ func (p *queueForecast) remove(batch []queue.Dead) {
 	p.busy = false
 }
 
+// route returns the route of a dead letter, regardless of the forecast's earlier ones.
 func (p *queueForecast) route(m *message.Message, reason queue.Reason) (deadRoute, error) {
+	return p.routeAfter(dedup.Trial{}, m, reason)
+}
+
+func (p *queueForecast) routeAfter(earlier dedup.Trial, m *message.Message, reason queue.Reason) (deadRoute, error) {
 	d := deadItem{p.q, queue.Dead{Entry: queue.Entry{Msg: m}, Reason: reason}}
-	return routeDeadLetter(&d, &p.settings.Settings, p.f.now)
+	return routeDeadLetter(&d, &p.settings.Settings, p.f.now, earlier)
 }
 
 // deadLetter adds a message to the queues that its dead letter would reach.
@@ -292,7 +299,7 @@ func (p *queueForecast) deadLetter(d *queue.Dead) (forwarded, certain bool) {
 	}
 	defer m.Release()
 	source.Lineage = f.intern(lineage{parent: source.Lineage, via: p, reason: d.Reason})
-	route, err := p.route(m, d.Reason)
+	route, err := p.routeAfter(f.keys, m, d.Reason)
 	if err != nil {
 		return false, false
 	}

@@ -75,6 +75,9 @@ func (c *Cache) Admit(k Key, now, ttl int64, m Claimant) bool {
 	if _, known := c.window.Find(k, now); known {
 		return false
 	}
+	if trial := trialOf(m); trial != nil {
+		return trial.admit(c, k)
+	}
 	c.seq++
 	c.window.AddFor(k, Original{Seq: c.seq, Pos: Never}, now, ttl)
 	if c.write != nil && m != nil {
