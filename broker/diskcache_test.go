@@ -108,6 +108,7 @@ func TestDiskCacheStoresKeysOfRepublishedMessages(t *testing.T) {
 		n.publishKey("source", "dead", true, header("dead"))
 		n.commit()
 		n.nackHead("source", false)
+		n.expectInventory("q", "1 ready")
 		n.expectBodies("q", []string{"dead"})
 
 		n.declareDelayed(routeWhenDue)
@@ -166,5 +167,6 @@ func TestPreviewAddsNoKeysToAnExchange(t *testing.T) {
 			"Queue 'q' loses no messages. It receives 2 messages.")
 	}
 	n.ok(u.Run(nil))
+	n.expectInventory("q", "2 ready")
 	n.expectBodies("q", []string{"a", "b"})
 }
