@@ -94,7 +94,7 @@ func (q *Queue) Tally() moves.Tally {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.tally == nil {
-		q.tally = &moves.Tally{Epoch: rand.Text()}
+		q.tally = &moves.Tally{Epoch: rand.Text(), Started: q.b.opened, Quorum: q.isQuorum}
 	}
 	c := q.counts()
 	t := *q.tally

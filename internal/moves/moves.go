@@ -45,8 +45,9 @@ type Pass struct {
 	Forwarded int    `json:"forwarded"`
 	SetAside  int    `json:"set_aside"`
 	Pending   int    `json:"pending"`
-	Expiring  bool   `json:"expiring"` // a message had a TTL of its own
-	Problem   string `json:"problem"`  // why it is blocked or has failed
+	Expiring  bool   `json:"expiring"`  // a message had a TTL of its own
+	Transient bool   `json:"transient"` // a message was not persistent
+	Problem   string `json:"problem"`   // why it is blocked or has failed
 	Ended     bool   `json:"ended"`
 	// Unsettled means that the source may have sent messages that the pass has not acknowledged. If
 	// the pass has ended, the source has requeued them.
@@ -57,6 +58,8 @@ type Pass struct {
 // one epoch have a meaning. A restart of the broker or a new declaration starts another epoch.
 type Tally struct {
 	Epoch     string `json:"epoch"`
+	Started   int64  `json:"started"` // changes with a restart or a new leader
+	Quorum    bool   `json:"quorum"`  // the queue also stores transient messages
 	Held      int    `json:"held"`
 	Unacked   int    `json:"unacknowledged"` // a part of Held
 	Delivered int    `json:"delivered"`

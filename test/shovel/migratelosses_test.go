@@ -348,12 +348,12 @@ func duplicatesArrive(r relocation) {
 }
 
 // migrateAround calls event while the queue q is full at a length.
-func (r relocation) migrateAround(length, code int, event func()) string {
+func (r relocation) migrateAround(length, code int, event func(), flags ...string) string {
 	r.dest.rejectBeyond("q", length)
 	out := make(chan string, 1)
 	go func() {
 		defer close(out)
-		out <- r.migrate(code)
+		out <- r.migrate(code, flags...)
 	}()
 	r.dest.awaitReason("rejects messages")
 	event()

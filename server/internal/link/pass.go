@@ -145,8 +145,9 @@ func (m *Manager) Pass(vhost, name string) *moves.Pass {
 	}
 	ended := p.w.ended() // first, so that the other fields are final with it
 	return &moves.Pass{
-		ID: p.request.ID, Ended: ended, Problem: p.w.snapshot().reason, Unsettled: p.unsettled.Load(), Expiring: p.sawTTL.Load(),
+		ID: p.request.ID, Ended: ended, Problem: p.w.snapshot().reason, Unsettled: p.unsettled.Load(),
 		Forwarded: int(p.w.forwarded.Load()), SetAside: int(p.w.setAsideCount.Load()), Pending: int(p.w.pending.Load()),
+		Expiring: p.sawTTL.Load(), Transient: p.sawTransient.Load(),
 	}
 }
 

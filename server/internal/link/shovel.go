@@ -40,7 +40,9 @@ type shovel struct {
 	kind   string          // dynamic or static; immutable
 
 	complete atomic.Bool // a static shovel has reached delete_after
-	sawTTL   atomic.Bool // a message had a TTL of its own
+
+	sawTTL       atomic.Bool // a message had a TTL of its own
+	sawTransient atomic.Bool
 
 	position streamPosition
 	rewriter

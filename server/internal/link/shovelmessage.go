@@ -57,7 +57,7 @@ func (s *shovel) prepare(m *client.Message) {
 		s.prepareMalformed(m)
 		return
 	}
-	s.noteTTL(s.Has&table.HasExpiration != 0)
+	s.noteLifetime(s.Has&table.HasExpiration != 0, s.DeliveryMode == persistent.DeliveryMode)
 	s.position.delivered(m, s.Headers, s.config.ConsumerArgs)
 	if s.config.Dest.Protocol == linkdef.AMQP10 {
 		s.convertToAMQP10(m)
@@ -66,9 +66,12 @@ func (s *shovel) prepare(m *client.Message) {
 	}
 }
 
-func (s *shovel) noteTTL(has bool) {
-	if has && !s.sawTTL.Load() {
+func (s *shovel) noteLifetime(hasTTL, durable bool) {
+	if hasTTL && !s.sawTTL.Load() {
 		s.sawTTL.Store(true)
+	}
+	if !durable && !s.sawTransient.Load() {
+		s.sawTransient.Store(true)
 	}
 }
 
@@ -89,7 +92,7 @@ var persistent = table.Properties{Has: table.HasDeliveryMode, DeliveryMode: 2}
 func (s *shovel) prepareAMQP10(m *client.Message) {
 	var view wire.Message
 	valid := view.Parse(m.Body) == nil
-	s.noteTTL(view.HasTTL)
+	s.noteLifetime(view.HasTTL, view.Durable)
 	toAMQP10 := s.config.Dest.Protocol == linkdef.AMQP10
 	switch {
 	case toAMQP10 && valid:

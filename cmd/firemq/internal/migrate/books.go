@@ -23,12 +23,18 @@ type books struct {
 	expiring  bool // a message had a TTL of its own
 	gets      *int // the source's counter at the first count; nil if unknown
 	broken    bool // a pass has failed while it held messages
+	unseen    bool // a restart has ended a pass before it reported a message
 
 	// The destination, since the start of the first pass.
 	begun                         bool
 	heldBefore                    int
 	delivered, expired, displaced int
 	tally                         moves.Tally // the latest
+	transient                     bool        // a transient message has arrived
+	restarted                     bool        // or has changed its leader
+	endangered                    bool        // it has restarted after a transient message arrived
+	deleted                       bool        // the queue
+	consumed                      bool        // the queue has delivered a message
 }
 
 // observe takes nil for a missing queue.
@@ -37,14 +43,30 @@ func (b *books) observe(t *moves.Tally) {
 		t = new(moves.Tally)
 	}
 	if t.Epoch != b.tally.Epoch {
-		b.tally = moves.Tally{}
+		b.endEpoch(t)
 	}
 	if b.begun {
 		b.delivered += t.Delivered - b.tally.Delivered
+		b.consumed = b.consumed || t.Delivered > 0
 		b.expired += t.Expired - b.tally.Expired
 		b.displaced += t.Displaced - b.tally.Displaced
 	}
 	b.tally = *t
+}
+
+func (b *books) endEpoch(next *moves.Tally) {
+	last := b.tally
+	b.tally = moves.Tally{}
+	if !b.begun {
+		return
+	}
+	b.delivered -= last.Unacked // they are requeued or lost, unless they were acknowledged unobserved
+	if next.Epoch == "" || next.Started == last.Started {
+		b.deleted = true
+		return
+	}
+	b.restarted = true
+	b.endangered = b.endangered || b.transient
 }
 
 func (b *books) begin() {
@@ -163,14 +185,34 @@ func (m *migration) settle(ctx context.Context, q *migratedQueue, c api.Contents
 	if k.broken {
 		b.note("a shovel failed while it held messages, so the counts can include duplicates")
 	}
+	m.settleDestination(q, b)
+	return nil
+}
+
+// settleDestination enters what has become of the messages that arrived.
+func (m *migration) settleDestination(q *migratedQueue, b *balance) {
+	k := &q.books
 	if k.expired > 0 {
 		b.note("%d messages have reached their TTL on the destination", k.expired)
 	}
 	b.Dropped = k.dropped()
-	if b.Dropped > 0 && !m.o.AllowDrops {
-		b.fail("the destination dropped %d messages; check its length limit and its log for a purge, a deletion or a restart", b.Dropped)
+	canLeave := k.consumed || k.expiring || q.forecast.MessageTTL != moves.None
+	// A quorum queue keeps transient messages, but its dead-letter queue may not.
+	endangered := k.endangered && (!k.tally.Quorum || canLeave && q.forecast.DeadLetters)
+	if k.restarted && canLeave && !endangered && !k.deleted && b.Dropped > k.displaced {
+		b.note("%d stored messages have left the destination's queue, which has consumers or a TTL; "+
+			"a restart or leader change has reset its counters", b.Dropped-k.displaced)
+		b.Dropped = k.displaced
 	}
-	return nil
+	switch {
+	case m.o.AllowDrops:
+	case endangered:
+		b.fail("the destination has restarted or changed its leader after transient messages arrived; " +
+			"classic queues have lost those that were not yet acknowledged, including dead letters")
+	case b.Dropped > 0:
+		b.fail("the destination dropped %d messages; check its length limit, "+
+			"and its log for a purge, a deletion, a restart or a leader change", b.Dropped)
+	}
 }
 
 // explainShortfall lowers b.Missing as far as there is evidence.
@@ -179,6 +221,8 @@ func (m *migration) explainShortfall(ctx context.Context, q *migratedQueue, b *b
 	b.explain(k.setAside, "were set aside")
 	switch {
 	case k.broken && m.isLimited(q): // the delivery limit can have dropped them just as well
+		return
+	case k.unseen: // they can have been transient
 		return
 	case k.consumers:
 		b.explain(b.Missing, "left the source while it had other consumers")

@@ -95,3 +95,13 @@ func (s *migrationSource) hadAMQP10Logins(ctx context.Context) bool {
 	}
 	return false
 }
+
+// pinDestination keeps a migration on the admin socket. While FireMQ restarts, requests would otherwise
+// go to the default URL, which can belong to another broker.
+func (m *migration) pinDestination(ctx context.Context) error {
+	client, _, err := m.command.Destination()
+	if err == nil && client.UsesSocket(ctx) {
+		client.URL = ""
+	}
+	return err
+}

@@ -36,15 +36,15 @@ func (m *migration) transfer(ctx context.Context) error {
 	for round := 1; ; round++ {
 		before := m.copied
 		left, err := m.drain(ctx)
-		if !errors.Is(err, errInterrupted) {
+		if !endsRun(err) {
 			err = errors.Join(err, m.copyStreams(ctx))
 		}
 		// A copy takes time, in which any queue or stream can receive messages.
 		if err != nil || m.copied == before {
-			return errors.Join(err, m.conclude(lasting, left, err == nil))
+			return errors.Join(err, m.conclude(lasting, left, err))
 		}
 		if round == maxCopies {
-			return errors.Join(m.conclude(lasting, left, true), m.leave("the source's streams keep growing", "stop their publishers"))
+			return errors.Join(m.conclude(lasting, left, nil), m.leave("the source's streams keep growing", "stop their publishers"))
 		}
 	}
 }
@@ -130,22 +130,25 @@ func (m *migration) planRemaining(ctx context.Context) error {
 }
 
 // conclude prints the result, also after a failure.
-func (m *migration) conclude(ctx context.Context, left []api.Contents, complete bool) error {
+func (m *migration) conclude(ctx context.Context, left []api.Contents, failure error) error {
 	m.calls = ctx
-	m.source.close() // an interruption has ended its connection
-	all := m.closeBooks(ctx, left, complete)
+	m.source.close()      // an interruption has ended its connection
+	if endsRun(failure) { // the source may be frozen, and the operator waits
+		m.source.timeout = minRequestTimeout
+	}
+	all := m.closeBooks(ctx, left, failure == nil)
 	all = append(all, m.closeStreamBooks(ctx)...)
-	return errors.Join(m.printBalances(all), m.printTotals(left))
+	return errors.Join(m.printBalances(all), m.printTotals(left, failure))
 }
 
-func (m *migration) printTotals(left []api.Contents) error {
+func (m *migration) printTotals(left []api.Contents, failure error) error {
 	moved, _ := m.totals()
 	err := m.command.Say("%d messages moved", moved)
 	if m.report.Streams != nil {
 		err = cmp.Or(err, m.command.Say("%d stream messages copied", m.copied))
 	}
 	for _, q := range m.queues {
-		if q.books.arrived > 0 && !q.forecast.Missing && q.lifetime() != moves.None {
+		if q.books.arrived > 0 && q.books.tally.Held > 0 && !q.forecast.Missing && q.lifetime() != moves.None {
 			fmt.Fprintf(m.o.Err, "warning: %s: the moved messages expire after %d ms; start its consumers\n", q, q.lifetime())
 		}
 	}
@@ -159,7 +162,7 @@ func (m *migration) printTotals(left []api.Contents) error {
 		fmt.Fprintf(m.o.Err, "%s: %s\n", label, describe(c))
 	}
 	failed := len(m.queues) - len(m.workingQueues())
-	if failed > 0 {
+	if failed > 0 && !endsRun(failure) { // otherwise, more queues can be waiting for their turn
 		return fmt.Errorf("%d of %d queues were not moved completely: fix the problems above and run the command again", failed, len(m.queues))
 	}
 	if selected != nil {

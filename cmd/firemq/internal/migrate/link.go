@@ -35,14 +35,15 @@ func dialURI(ctx context.Context, uri *linkdef.URI) (_ net.Conn, unwatch func() 
 	return nc, unwatch, nil
 }
 
-// dialSource connects as a shovel with the same URI would. The connection ends with ctx.
-func dialSource(ctx context.Context, uri *linkdef.URI, name string) (*sourceLink, error) {
+// dialSource connects as a shovel with the same URI would. timeout applies to the handshake, after
+// which heartbeats detect a frozen broker. The connection ends with ctx.
+func dialSource(ctx context.Context, uri *linkdef.URI, name string, timeout time.Duration) (*sourceLink, error) {
 	nc, unwatch, err := dialURI(ctx, uri)
 	if err != nil {
 		return nil, err
 	}
 	l := &sourceLink{unwatch: unwatch}
-	nc.SetDeadline(time.Now().Add(uri.Timeout())) // the library clears it after the handshake
+	nc.SetDeadline(time.Now().Add(min(uri.Timeout(), timeout))) // the library clears it after the handshake
 	l.Conn, err = amqp.Open(nc, amqp.Config{
 		SASL: []amqp.Authentication{mechanismOf(uri)}, Vhost: uri.VHost, Locale: "en_US",
 		Heartbeat:  time.Duration(uri.Number("heartbeat", 10)) * time.Second,

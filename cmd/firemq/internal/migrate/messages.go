@@ -1,11 +1,14 @@
 package migrate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/cmd/firemq/internal/console"
 	"github.com/firemq/firemq/internal/moves"
@@ -17,7 +20,13 @@ const (
 	migrationPoll  = 200 * time.Millisecond
 )
 
-var errInterrupted = errors.New("interrupted: run the command again to resume")
+var (
+	errInterrupted = errors.New("interrupted: run the command again to resume")
+	errOutage      = errors.New("a broker does not respond: run the command again when it does")
+)
+
+// endsRun reports whether an error leaves the remaining queues and streams untried.
+func endsRun(err error) bool { return errors.Is(err, errInterrupted) || errors.Is(err, errOutage) }
 
 // migratedQueue is the progress of one queue. A later run finds all that it needs in the brokers.
 type migratedQueue struct {
@@ -72,11 +81,13 @@ func (m *migration) moveMessages(ctx context.Context) error {
 		erase, interval = "\r\x1b[K", 0
 	}
 	open, shown := m.workingQueues(), time.Now()
+	var outage error
 	for {
-		for i := 0; i < min(len(open), parallelQueues) && ctx.Err() == nil; i++ {
+		for i := 0; i < min(len(open), parallelQueues) && ctx.Err() == nil && outage == nil; i++ {
 			q := open[i]
 			done, err := m.advance(ctx, q)
-			if !done && time.Since(q.progressed) > m.o.Timeout+m.source.lag {
+			stalled := !done && time.Since(q.progressed) > m.o.Timeout+m.source.lag
+			if stalled {
 				done, err = true, errors.Join(fmt.Errorf("no progress for %s", m.o.Timeout), err, m.halt(q))
 			}
 			if err != nil && err.Error() != q.problem && ctx.Err() == nil {
@@ -89,8 +100,11 @@ func (m *migration) moveMessages(ctx context.Context) error {
 				open = slices.Delete(open, i, i+1)
 				i--
 			}
+			if stalled && len(open) > 0 {
+				outage = m.checkOutage(ctx, q.VHost)
+			}
 		}
-		if len(open) == 0 || ctx.Err() != nil {
+		if len(open) == 0 || ctx.Err() != nil || outage != nil {
 			break
 		}
 		if moved, total := m.totals(); time.Since(shown) >= interval {
@@ -103,7 +117,7 @@ func (m *migration) moveMessages(ctx context.Context) error {
 	}
 	fmt.Fprint(m.o.Err, erase)
 	if len(open) > 0 {
-		err := errInterrupted
+		err := cmp.Or(outage, errInterrupted)
 		m.calls = context.WithoutCancel(ctx)
 		for _, q := range open[:min(len(open), parallelQueues)] {
 			err = errors.Join(err, m.halt(q))
@@ -111,4 +125,18 @@ func (m *migration) moveMessages(ctx context.Context) error {
 		return err
 	}
 	return nil
+}
+
+// checkOutage follows the failure of one queue or stream. If a broker is down, each of the others
+// would wait for a timeout of its own.
+func (m *migration) checkOutage(ctx context.Context, vhost string) error {
+	_, err := m.call("GET", api.Path("whoami"), nil)
+	if err == nil {
+		err = m.source.connect(ctx, vhost)
+		m.source.close()
+	}
+	if err == nil || errors.Is(err, amqp.ErrVhost) || ctx.Err() != nil {
+		return nil
+	}
+	return fmt.Errorf("%w (%w)", errOutage, err)
 }

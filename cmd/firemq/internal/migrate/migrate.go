@@ -89,6 +89,9 @@ func (m *migration) run(ctx context.Context) error {
 	if o := m.source.overview; m.o.AMQP10Queues != "" && !o.isFireMQ() && strings.HasPrefix(o.Version, "3.") {
 		return usagef("--amqp10-queues needs RabbitMQ 4, because earlier versions store all messages as AMQP 0-9-1; remove the flag")
 	}
+	if err := m.pinDestination(ctx); err != nil {
+		return err
+	}
 	if err := m.planDefinitions(ctx); err != nil {
 		return err
 	}

@@ -97,6 +97,7 @@ func (m *migration) poll(q *migratedQueue) (*moves.Pass, error) {
 	if !q.inherited {
 		q.count(p.Forwarded)
 		q.books.expiring = q.books.expiring || p.Expiring
+		q.books.transient = q.books.transient || p.Transient
 	}
 	if !p.Ended {
 		return p, nil
@@ -133,6 +134,7 @@ func (m *migration) writeOff(q *migratedQueue) (err error) {
 	if !q.pass.started && now.Epoch == before.Epoch {
 		err = m.settleRequeues(q, &moves.Pass{ID: q.pass.id})
 	} else {
+		q.books.unseen = q.books.unseen || q.pass.forwarded == 0 && now.Started != before.Started
 		q.count(min(now.Held-before.Held, q.pass.quota))
 		q.books.broken = true
 	}

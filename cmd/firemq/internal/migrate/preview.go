@@ -168,7 +168,8 @@ func (m *migration) judge(ctx context.Context, q *migratedQueue) error {
 	case f.NeedsBytes && !m.source.overview.NoStatistics:
 		return errNoStatistics
 	}
-	return refusef("FireMQ could drop messages: only %d of %d fit into its %s; change its limit, or add --allow-drops", f.Room, q.left, f.Limit)
+	return refusef("FireMQ could drop messages: only %d of %d fit into its %s; "+
+		"change its limit, consume some messages first, or add --allow-drops", f.Room, q.left, f.Limit)
 }
 
 // earlyExpiry returns the cause and the fix if the destination could discard a message that the source
@@ -188,7 +189,7 @@ func (m *migration) earlyExpiry(ctx context.Context, q *migratedQueue) string {
 	case src.DeadLetterExchange != nil:
 		return "its expired messages reach no dead-letter queue; give it the source's dead-letter exchange and bind a queue"
 	case shorter(f.MessageTTL, src.ownTTL) && !m.source.expiresWithin(ctx, q, f.MessageTTL):
-		return fmt.Sprintf("its message-ttl of %d ms comes from a policy, and the source keeps messages that are older than that policy; "+
+		return fmt.Sprintf("its message-ttl of %d ms comes from a policy, and the source may keep messages that are older than that policy; "+
 			"remove the key on the destination until a run with --messages-only has moved them", f.MessageTTL)
 	}
 	return ""

@@ -196,7 +196,7 @@ func (s *migrationSource) connect(ctx context.Context, vhost string) error {
 		return err
 	}
 	s.linkName = "firemq migrate " + rand.Text()
-	s.link, err = dialSource(ctx, uri, s.linkName)
+	s.link, err = dialSource(ctx, uri, s.linkName, cmp.Or(s.timeout, requestTimeout))
 	if err != nil {
 		return err
 	}

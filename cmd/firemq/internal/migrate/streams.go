@@ -118,15 +118,22 @@ func (m *migration) hasOtherContent(q *migratedQueue) (bool, error) {
 
 func (m *migration) copyStreams(ctx context.Context) error {
 	failed := 0
-	for _, q := range m.report.Streams {
+	for i, q := range m.report.Streams {
 		n, err := m.copyStream(ctx, q)
 		m.copied += n
 		if ctx.Err() != nil {
 			return errInterrupted
 		}
-		if err != nil {
-			m.printProblem(q, err)
-			failed++
+		if err == nil {
+			continue
+		}
+		m.printProblem(q, err)
+		failed++
+		if isFinal(err) || i == len(m.report.Streams)-1 {
+			continue
+		}
+		if outage := m.checkOutage(ctx, q.VHost); outage != nil {
+			return outage
 		}
 	}
 	if failed > 0 {
