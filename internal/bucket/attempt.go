@@ -158,12 +158,13 @@ type listing struct {
 	visited chan struct{} // the backend waits for it, because its progress would start the watchdog
 }
 
-// readPage returns the token of the next page.
+// readPage returns the token of the next page. If there is one, l.batch keeps the objects that have not
+// been visited.
 func (l *listing) readPage(dir, token string, visit func(Object) error) (string, error) {
 	var next string // owned by the attempt's goroutine until that has succeeded
 	err := l.start(l.client.slots, func() (err error) {
 		next, err = l.client.backend.list(l.attempt, dir, l.after, token, l.add)
-		if err == nil {
+		if err == nil && next == "" {
 			l.flush()
 		}
 		return err
@@ -189,7 +190,7 @@ func (l *listing) add(o Object) {
 func (l *listing) flush() {
 	slices.SortFunc(l.batch, func(a, b Object) int { return cmp.Compare(a.Key, b.Key) })
 	select {
-	case l.batches <- slices.Compact(l.batch): // some stores repeat a key
+	case l.batches <- slices.Compact(l.batch): // some stores repeat a key on the next page
 	case <-l.ctx.Done():
 	}
 	l.batch = nil

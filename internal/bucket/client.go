@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -129,14 +130,17 @@ func (c *Client) Put(ctx context.Context, key string, body Body) error {
 // List implements Store. It repeats only a page that has failed.
 func (c *Client) List(ctx context.Context, dir, after string, visit func(Object) error) error {
 	seen := map[string]bool{}
+	var unvisited []Object // of earlier pages
 	r := c.newRequest(ctx, "list", dir, &c.lists)
 	for token := ""; !seen[token]; {
 		seen[token] = true
 		err := r.run(func(a *attempt) error {
 			l := &listing{attempt: a, after: after, batches: make(chan []Object), visited: make(chan struct{})}
+			l.batch = slices.Clone(unvisited) // the goroutine of a failed attempt can outlive it
 			next, err := l.readPage(dir, token, visit)
 			if err == nil {
 				token = next
+				unvisited = l.batch
 			}
 			return err
 		})
