@@ -11,7 +11,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"strings"
 	"time"
@@ -81,7 +80,7 @@ func openS3(c Config, at location) (*s3, error) {
 	dialTimeout := cmp.Or(c.Timeout, stallTimeout) + time.Second
 	s.transport = &http.Transport{
 		Proxy:                 http.ProxyFromEnvironment,
-		DialContext:           (&net.Dialer{Timeout: dialTimeout}).DialContext,
+		DialContext:           dialer(dialTimeout),
 		TLSClientConfig:       &tls.Config{RootCAs: roots},
 		TLSHandshakeTimeout:   dialTimeout,
 		ExpectContinueTimeout: time.Second,
@@ -184,7 +183,7 @@ func (s *s3) RoundTrip(request *http.Request) (*http.Response, error) {
 
 func (s *s3) exchange(c *call, request *http.Request) (*http.Response, error) {
 	if request.ContentLength > 4*chunkSize {
-		// A store that refuses an upload midway resets the connection, which loses its reason.
+		// A store that refuses an upload midway resets the connection, which can lose its reason.
 		request = request.Clone(request.Context())
 		request.Header.Set("Expect", "100-continue")
 	}
