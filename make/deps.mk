@@ -7,6 +7,7 @@ HELM        = 4.2.0
 KUBERNETES  = 1.34
 MINIO       = 2025.01.20
 RCLONE      = 1.73.3
+SEAWEEDFS   = 4.18
 NODE_ZSTD   = 22.22.3
 NATS_SERVER = v2.15.3
 
@@ -54,6 +55,11 @@ packaging-deps: .cache/packaging/.installed .cache/bin/kubetypes mosquitto
 .cache/s3/.installed:
 	rm -rf $(@D)
 	micromamba create --quiet --yes --prefix $(CURDIR)/$(@D) --channel conda-forge minio-server=$(MINIO) rclone=$(RCLONE)
+	touch $@
+
+.cache/seaweedfs/.installed:
+	rm -rf $(@D)
+	micromamba create --quiet --yes --prefix $(CURDIR)/$(@D) --channel conda-forge seaweedfs=$(SEAWEEDFS)
 	touch $@
 
 # A Node.js with zstd, for the compression of the TypeScript SDK.

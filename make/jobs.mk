@@ -71,9 +71,10 @@ test-clock:
 test-root:
 root-deps: iproute2
 
-## Check: Tiered storage with small disks, 1,000 partitions and a rolling upgrade (needs root)
+## Check: Tiered storage with small disks, 1,000 partitions, SeaweedFS and a rolling upgrade (needs root)
 test-tiered: export FIREMQ_PREVIOUS_BIN = $(TEST_BIN)-$(TIERED_FROM)
 tiered-deps: iproute2 kafka .cache/python-kafka/.installed .cache/java-stream/.installed .cache/bin/firemq-$(TIERED_FROM)
+tiered-deps: .cache/seaweedfs/.installed
 
 ## Check: Rolling upgrades from earlier releases, each with one cycle of "make qualify" (needs root)
 test-upgrade: upgrade-deps test-binary

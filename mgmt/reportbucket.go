@@ -29,7 +29,7 @@ func (d *doctor) bucket() {
 				"If its data should replace the backup, "+takeOver)
 	case api.BucketConflict:
 		d.node(api.Critical, "bucket-conflict", "Another broker has written to the same bucket prefix, so old restore points are not removed.",
-			fmt.Sprintf("%s has points of the writer %s. This broker is the writer %s.", b.URL, b.OtherWriter, b.Writer),
+			fmt.Sprintf("%s has points or a guest marker of the writer %s. This broker is the writer %s.", b.URL, b.OtherWriter, b.Writer),
 			"Give each broker its own prefix. To keep this prefix for this broker, "+takeOver)
 	}
 	switch {

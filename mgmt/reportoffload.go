@@ -22,7 +22,12 @@ func (d *doctor) offloading() {
 		id, _, _ := strings.Cut(l.Segment, "-")
 		d.lostObjects[id] = append(d.lostObjects[id], l)
 	}
-	if status.State == api.BucketGuest && o.Segments > 0 {
+	switch {
+	case status.GuestMarker:
+		d.node(api.Warning, "offload-guest", "This broker's offloaded messages are in another broker's prefix.",
+			"This broker has left a marker there, so the owner reports a conflict and deletes nothing.",
+			`Stop one broker, and run "firemq ctl bucket take-over" on the other. Give a drill read-only keys.`)
+	case status.State == api.BucketGuest && o.Segments > 0:
 		d.node(api.Warning, "offload-guest", "Another broker decides how long this broker's offloaded messages exist.",
 			"The owner of the prefix deletes the objects that its own restore points no longer need.",
 			"This is expected in a drill. Otherwise stop the other broker, and take over before its restore points expire.")

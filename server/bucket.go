@@ -57,11 +57,14 @@ func (c *continuousBackup) start(in *instance, now func() time.Time) {
 		return
 	}
 	in.points.Store(points.Start(points.Options{
-		Store: c.client, Source: in.dir.BackupSource(in.broker, &in.saver.writing),
+		Store: c.client, URL: c.s.opt.Bucket.URL, Source: in.dir.BackupSource(in.broker, &in.saver.writing),
 		FS: in.dir.FS, OwnerFile: filepath.Join(in.dir.Path, backup.OwnerFile),
 		Interval: c.interval, Keep: c.keep, RetryTime: c.s.opt.Bucket.retryTime(), NoSync: c.s.opt.NoSync,
-		DiskLow: c.diskLow, Now: now, Log: c.s.part("bucket"),
-		Offloading: points.Offloading{Tier: in.dir.Tier, Segments: in.broker.StoredFiles().Streams(), Shortage: c.diskShortage},
+		Lenient: c.s.opt.Bucket.LenientOwnership, DiskLow: c.diskLow, Now: now, Log: c.s.part("bucket"),
+		Offloading: points.Offloading{
+			Tier: in.dir.Tier, Segments: in.broker.StoredFiles().Streams(), Shortage: c.diskShortage,
+			ProbeOnly: c.s.opt.Bucket.TrustUploads,
+		},
 	}))
 }
 
@@ -108,7 +111,7 @@ func (c *continuousBackup) Status() api.BucketStatus {
 	stats := c.client.Stats()
 	return api.BucketStatus{
 		URL: c.s.opt.Bucket.URL, IntervalSeconds: c.interval.Seconds(), KeepSeconds: c.keep.Seconds(),
-		State: string(own.State), Writer: own.Writer, OtherWriter: own.OtherWriter,
+		State: string(own.State), Writer: own.Writer, OtherWriter: own.OtherWriter, GuestMarker: own.Marked,
 		Points: own.Points, OldestPoint: own.OldestPoint, NewestPoint: own.NewestPoint,
 		AgeSeconds: own.Age.Round(time.Millisecond).Seconds(), PendingBytes: own.PendingBytes, StoredBytes: own.StoredBytes,
 		Error: own.Error, CleanupError: own.CleanupError, MissingObjects: own.MissingObjects, DamagedFiles: own.DamagedFiles,
@@ -120,7 +123,11 @@ func (c *continuousBackup) Status() api.BucketStatus {
 func (c *continuousBackup) Sync(ctx context.Context) error { return c.call(ctx, (*points.Writer).Sync) }
 
 func (c *continuousBackup) TakeOver(ctx context.Context) error {
-	return c.call(ctx, (*points.Writer).TakeOver)
+	return c.TakeOverWith(ctx, points.Overrides{})
+}
+
+func (c *continuousBackup) TakeOverWith(ctx context.Context, overrides points.Overrides) error {
+	return c.call(ctx, func(w *points.Writer, ctx context.Context) error { return w.TakeOver(ctx, overrides) })
 }
 
 func (c *continuousBackup) call(ctx context.Context, method func(*points.Writer, context.Context) error) error {

@@ -30,6 +30,9 @@ type BucketOptions struct {
 
 	Timeout   time.Duration // of a request that makes no progress; 0: 10 seconds
 	RetryTime time.Duration // for which archives and cleanups repeat a request; 0: 5 minutes
+
+	LenientOwnership bool // apply the rules of release 0.3.0 to a prefix that several brokers use
+	TrustUploads     bool // offload a segment without downloading its objects
 }
 
 // Store returns the settings of the object store's client.
@@ -71,6 +74,16 @@ var bucketSettings = []Setting{
 		Flag: "bucket-cache", Section: "bucket", Key: "cache", Default: "64MiB", Arg: "size", kind: size,
 		Help:  "memory for reading offloaded stream segments, from 1MiB to a sixteenth of the memory limit",
 		apply: field(func(c *Config) *int64 { return &c.Options.Bucket.Cache }, parseBucketCache),
+	},
+	{
+		Flag: "bucket-offload-check", Section: "bucket", Key: "offload_check", Default: "content", Arg: "mode", kind: text,
+		Help:  "what is verified before a segment leaves the disk: content, which downloads it, or size",
+		apply: field(func(c *Config) *bool { return &c.Options.Bucket.TrustUploads }, enumOf(map[string]bool{"content": false, "size": true})),
+	},
+	{
+		Flag: "bucket-ownership", Section: "bucket", Key: "ownership", Default: "strict", Arg: "mode", kind: text,
+		Help:  "strict, or lenient for the rules of release 0.3.0, which check no take-over and protect no guest",
+		apply: field(func(c *Config) *bool { return &c.Options.Bucket.LenientOwnership }, enumOf(map[string]bool{"strict": false, "lenient": true})),
 	},
 	{
 		Flag: "bucket-endpoint", Section: "bucket", Key: "endpoint", Default: "", Arg: "url", kind: text,
@@ -192,7 +205,7 @@ func (c *Config) warnOfBucket() {
 	b := c.Options.Bucket
 	if b.directory() != "" && c.Options.Cluster.enabled() {
 		c.Warnings = append(c.Warnings, c.place(c.at("bucket"))+": every node must mount the same shared directory "+
-			"at this path, or each leader writes a separate backup")
+			"at this path, or the backup fails after a change of the leader")
 	}
 	for _, s := range bucketSettings {
 		i := c.at(s.Flag)

@@ -20,6 +20,9 @@ func init() {
 		"bucket-cache":       {good: []sample{{"1MiB", ""}, {"2GiB", ""}}, bad: []sample{{"64", "at least 1MiB"}}},
 		"bucket-credentials": {good: []sample{{"role", ""}, {"static", ""}}, bad: []sample{{"iam", "static, role"}}},
 
+		"bucket-offload-check": {good: []sample{{"size", ""}, {"content", ""}}, bad: []sample{{"none", "content"}}},
+		"bucket-ownership":     {good: []sample{{"lenient", ""}, {"strict", ""}}, bad: []sample{{"off", "strict"}}},
+
 		"bucket-addressing": {good: []sample{{"virtual", ""}, {"path", ""}}, bad: []sample{{"dns", "virtual"}}},
 		"bucket-timeout":    {good: []sample{{"30s", ""}, {"1s", ""}}, bad: []sample{{"11m", "between"}}},
 		"bucket-retry-time": {good: []sample{{"30s", ""}, {"1s", ""}}, bad: []sample{{"25h", "between"}}},

@@ -66,5 +66,5 @@ func (in *instance) flushPoints(ctx context.Context) error {
 	case status.Error != "":
 		return errors.New(status.Error)
 	}
-	return w.Flush(ctx)
+	return w.Finish(ctx)
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/firemq/firemq/internal/bucket"
 	"github.com/firemq/firemq/internal/points"
+	"github.com/firemq/firemq/server"
 )
 
 func newBucket(t terminal) *cobra.Command {
@@ -47,12 +48,12 @@ its stop. "firemq restore --at" accepts the printed times, and any time between 
 	}
 	all := c.Flags().Bool("all", false, "print a line for each point")
 	asJSON := c.Flags().Bool("json", false, "print every point as JSON")
-	return onHistory(c, t, func(_ context.Context, url string, h *points.History) (err error) {
+	return onHistory(c, t, func(_ context.Context, b server.BucketOptions, h *points.History) (err error) {
 		switch {
 		case *asJSON:
-			return json.NewEncoder(t.out).Encode(map[string]any{"url": url, "points": pointsJSON(h.Points)})
+			return json.NewEncoder(t.out).Encode(map[string]any{"url": b.URL, "points": pointsJSON(h.Points)})
 		case len(h.Points) == 0:
-			_, err = fmt.Fprintf(t.out, "%s has no restore points.\n", url)
+			_, err = fmt.Fprintf(t.out, "%s has no restore points.\n", b.URL)
 			return err
 		case *all:
 			w := tabwriter.NewWriter(t.out, 0, 0, 2, ' ', 0)
@@ -81,21 +82,21 @@ The check includes offloaded stream segments, so without --quick it downloads wh
 	choice.addFlags(c.Flags())
 	quick := c.Flags().Bool("quick", false, "check only that each data object exists and has the right size")
 	asJSON := c.Flags().Bool("json", false, "print the result as JSON")
-	return onHistory(c, t, func(ctx context.Context, url string, h *points.History) (err error) {
+	return onHistory(c, t, func(ctx context.Context, b server.BucketOptions, h *points.History) (err error) {
 		meter := newMeter(ctx, t, "Verifying", nil, 0)
 		o := points.VerifyOptions{Quick: *quick, Progress: meter.update}
 		checked := h.Points
 		if choice.given() {
 			o.Only, err = h.Select(ctx, choice.at.Time, choice.writer)
 			if err != nil {
-				return fmt.Errorf("cannot verify %s: %w", url, err)
+				return fmt.Errorf("cannot verify %s: %w", b.URL, err)
 			}
 			checked = []points.ID{o.Only.ID}
 		}
 		report, err := h.Verify(ctx, o)
 		meter.end()
 		if err != nil {
-			return fmt.Errorf("cannot verify %s: %w", url, err)
+			return fmt.Errorf("cannot verify %s: %w", b.URL, err)
 		}
 		return reportVerified(t, checked, report, o, *asJSON)
 	})
@@ -213,8 +214,9 @@ func byteSize(n int64) string {
 func addBucketSettings(flags *pflag.FlagSet) {
 	var settings pflag.FlagSet
 	addSettings(&settings)
+	others := []string{"bucket-interval", "bucket-keep", "bucket-cache", "bucket-offload-check", "bucket-ownership"}
 	settings.VisitAll(func(f *pflag.Flag) {
-		access := strings.HasPrefix(f.Name, "bucket-") && !slices.Contains([]string{"bucket-interval", "bucket-keep", "bucket-cache"}, f.Name)
+		access := strings.HasPrefix(f.Name, "bucket-") && !slices.Contains(others, f.Name)
 		f.Hidden = !access && f.Name != "config"
 	})
 	flags.SortFlags = false
@@ -227,8 +229,8 @@ func showBucketFlag(c *cobra.Command, usage string) {
 	f.Hidden, f.Usage = false, usage
 }
 
-// historyFunc gets a valid URL, which has no secret and can be printed.
-type historyFunc func(ctx context.Context, url string, h *points.History) error
+// historyFunc gets valid settings, whose URL has no secret and can be printed.
+type historyFunc func(ctx context.Context, b server.BucketOptions, h *points.History) error
 
 // onHistory makes c run on the bucket that its optional argument names.
 func onHistory(c *cobra.Command, t terminal, use historyFunc) *cobra.Command {
@@ -270,7 +272,7 @@ func withHistory(c *cobra.Command, t terminal, args []string, use historyFunc) e
 	if err != nil {
 		return fmt.Errorf("cannot read %s: %w", o.URL, err)
 	}
-	return use(ctx, o.URL, h)
+	return use(ctx, config.Options.Bucket, h)
 }
 
 // pointChoice has the flags that select a restore point. The zero value selects the newest.

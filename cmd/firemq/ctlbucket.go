@@ -6,28 +6,39 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
+	"github.com/firemq/firemq/internal/points"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
 const takeOverEffect = `This broker's data will become the newest restore point. The other broker's points will expire
-after %s, and data that only they hold is then lost. That includes its offloaded stream segments,
-which have no other copy. Stop the other broker first. To get its data instead, use firemq restore.`
+after %s, and data that only they hold is then lost. To get that data instead, use firemq restore.
+Stop the other broker first. Giving up its offloaded stream segments needs --discard-offloaded.`
+
+// addOverrides defines the flags that turn off the checks of a take-over.
+func addOverrides(flags *pflag.FlagSet, o *points.Overrides) {
+	flags.BoolVar(&o.Force, "force", false, "take over without checking that no other broker is running")
+	flags.BoolVar(&o.DiscardOffloaded, "discard-offloaded", false, "take over even if offloaded stream messages are lost")
+}
 
 func (x *ctl) bucketVerb() *cobra.Command {
 	var yes bool
+	var overrides points.Overrides
 	var timeout time.Duration
 	status := x.verb("status", "Show the state of continuous backup and tiered storage", func([]string) error {
 		return x.showBucket(x.readBucket())
 	})
 	sync := x.verb("sync", "Write a restore point with everything that is confirmed, and wait for it", func([]string) error {
-		return x.awaitBucket("sync", timeout)
+		return x.awaitBucket("sync", timeout, url.Values{})
 	})
 	takeOver := x.verb("take-over", "Make this broker the writer of a prefix that has another broker's restore points", func([]string) error {
 		if !yes {
@@ -36,10 +47,20 @@ func (x *ctl) bucketVerb() *cobra.Command {
 				return err
 			}
 		}
-		return x.awaitBucket("take-over", timeout)
+		query := url.Values{}
+		if overrides.DiscardOffloaded {
+			query.Set("discard_offloaded", "true")
+		}
+		if overrides.Force {
+			query.Set("force", "true")
+		} else {
+			fmt.Fprintln(x.t.err, "note: checking that no other broker is running can take 75 seconds")
+		}
+		return x.awaitBucket("take-over", timeout, query)
 	})
 	takeOver.Long = "Take-over ends the states guest and conflict.\n\n" + fmt.Sprintf(takeOverEffect, "--bucket-keep")
 	takeOver.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	addOverrides(takeOver.Flags(), &overrides)
 	for _, c := range []*cobra.Command{sync, takeOver} {
 		c.Flags().Var(newSeconds(&timeout, 10*time.Minute), "timeout", "fail after this time; the upload continues")
 	}
@@ -67,12 +88,13 @@ func (x *ctl) callBucket(method, path string) (status api.BucketStatus, err erro
 	return status, err
 }
 
-func (x *ctl) awaitBucket(operation string, timeout time.Duration) error {
+func (x *ctl) awaitBucket(operation string, timeout time.Duration, query url.Values) error {
 	if timeout < time.Second || timeout > 24*time.Hour {
 		return usagef("--timeout must be between 1s and 24h")
 	}
 	x.brokerWait = timeout
-	b, err := x.callBucket("POST", fmt.Sprintf("%s?timeout=%d", api.Path("bucket", operation), timeout/time.Second))
+	query.Set("timeout", strconv.Itoa(int(timeout/time.Second)))
+	b, err := x.callBucket("POST", api.Path("bucket", operation)+"?"+query.Encode())
 	err = x.showBucket(b, err)
 	if err == nil && operation == "sync" && b.Offload != nil && b.Offload.LostObjects > 0 {
 		return errors.New("the point was written, but the bucket lacks offloaded messages: see firemq ctl diagnose")
@@ -90,7 +112,7 @@ func (x *ctl) confirmTakeOver() error {
 	}
 	fmt.Fprintf(x.t.err, takeOverEffect+"\n", shortDuration(b.KeepSeconds))
 	if o := b.Offload; o != nil && o.BucketError != "" {
-		fmt.Fprintf(x.t.err, "WARNING: this bucket lacks this broker's %s, which will count as lost. Check the URL.\n",
+		fmt.Fprintf(x.t.err, "WARNING: this bucket is outdated or wrong, and may lack this broker's %s. Check the URL.\n",
 			count(o.Segments, "offloaded segment"))
 	}
 	fmt.Fprintf(x.t.err, "Take over %s? [y/N] ", printable(b.URL))
@@ -104,7 +126,7 @@ func (x *ctl) confirmTakeOver() error {
 var bucketStates = map[string]string{
 	api.BucketStarting: "starting (the broker has not listed and accepted the bucket yet)",
 	api.BucketGuest:    "guest (NOT backed up, because the prefix has another broker's points; see firemq ctl diagnose)",
-	api.BucketConflict: "conflict (another broker writes to the prefix too; see firemq ctl diagnose)",
+	api.BucketConflict: "conflict (another broker uses the prefix too; see firemq ctl diagnose)",
 }
 
 // showBucket takes the results of callBucket.

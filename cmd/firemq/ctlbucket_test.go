@@ -39,6 +39,7 @@ func TestCtlBucket(t *testing.T) {
 		{guest.URL, "take-over", "", 1, "use --yes", ""},
 		{guest.URL, "take-over", "y\n", 0, "expire\nafter 2h,", "/api/bucket/take-over?timeout=600"},
 		{guest.URL, "take-over --yes", "", 0, "s3://acme/mq", "/api/bucket/take-over?timeout=600"},
+		{guest.URL, "take-over --yes --force --discard-offloaded", "", 0, "", "/api/bucket/take-over?discard_offloaded=true&force=true&timeout=600"},
 		{guest.URL, "take-over", "n\n", 1, "its offloaded stream segments", ""},
 		{stranded.URL, "status", "", 0, "Wrong bucket  set --bucket", ""},
 		{stranded.URL, "sync", "", 1, "lacks offloaded messages", ""},

@@ -64,12 +64,12 @@ stream segments exist and have the right size. "firemq bucket verify" also downl
 			if segments, _ := in.Offloaded.Totals(); segments == 0 || !online {
 				return reportData(t, data, &in, nil)
 			}
-			return withHistory(c, t, nil, func(ctx context.Context, url string, h *points.History) error {
+			return withHistory(c, t, nil, func(ctx context.Context, b server.BucketOptions, h *points.History) error {
 				problems, err := h.VerifyIndex(ctx, in.Offloaded.Listing())
 				if err != nil {
 					return fmt.Errorf("cannot check the offloaded segments: %w", err)
 				}
-				return reportData(t, data, &in, &bucketCheck{url, problems})
+				return reportData(t, data, &in, &bucketCheck{b.URL, problems})
 			})
 		},
 	}

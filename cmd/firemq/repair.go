@@ -54,8 +54,8 @@ from the directory's newest restore point. It only reads the bucket.`,
 			case !online:
 				return repairData(t, data, o)
 			}
-			return withHistory(c, t, nil, func(ctx context.Context, url string, h *points.History) error {
-				o.BucketURL = url
+			return withHistory(c, t, nil, func(ctx context.Context, b server.BucketOptions, h *points.History) error {
+				o.BucketURL = b.URL
 				o.InBucket = func() ([]offload.File, error) {
 					return h.Segments(ctx, vfs.OS{}, filepath.Join(data, backup.OwnerFile), at.Time)
 				}

@@ -13,6 +13,7 @@ import (
 	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/bucket"
 	"github.com/firemq/firemq/internal/points"
+	"github.com/firemq/firemq/server"
 )
 
 // maxCountedBytes is the largest point whose messages a restore counts. That second pass over the data
@@ -25,6 +26,7 @@ type restoreCommand struct {
 	choice                      pointChoice
 	takeOver, download, ifEmpty bool
 	noResume                    bool
+	overrides                   points.Overrides
 }
 
 func newRestore(t terminal) *cobra.Command {
@@ -54,6 +56,7 @@ The result is a standalone directory. "firemq cluster init" converts it for a cl
 	f.Var(&settingFlag{kind: "directory"}, "data", "new or empty data `directory`")
 	r.choice.addFlags(f)
 	f.BoolVar(&r.takeOver, "take-over", false, "make the directory the bucket's owner, to replace a broker that is lost")
+	addOverrides(f, &r.overrides)
 	f.BoolVar(&r.download, "download", false, "also download offloaded stream segments, so that the directory needs no bucket")
 	f.BoolVar(&r.noResume, "no-resume", false, "discard the download of an interrupted restore, and leave none after an error")
 	f.BoolVar(&r.ifEmpty, "if-empty", false, "succeed without a change if the directory has data, or the bucket has no restore points")
@@ -73,6 +76,9 @@ func (r *restoreCommand) run(c *cobra.Command, source string) (err error) {
 	})
 	if err != nil {
 		return err
+	}
+	if !r.takeOver && r.overrides != (points.Overrides{}) {
+		return usagef("--force and --discard-offloaded apply only to --take-over")
 	}
 	if r.ifEmpty {
 		used, err := backup.HoldsData(r.data)
@@ -94,7 +100,11 @@ func (r *restoreCommand) run(c *cobra.Command, source string) (err error) {
 	return reportRestored(r.t, r.data, "Restored ", " to "+r.data)
 }
 
-func (r *restoreCommand) fromBucket(ctx context.Context, url string, h *points.History) error {
+func (r *restoreCommand) fromBucket(ctx context.Context, o server.BucketOptions, h *points.History) error {
+	url := o.URL
+	if o.LenientOwnership {
+		r.overrides = points.Overrides{Force: true, DiscardOffloaded: true}
+	}
 	p, err := h.Select(ctx, r.choice.at.Time, r.choice.writer)
 	if errors.Is(err, points.ErrNoPoints) && r.ifEmpty && !r.choice.given() {
 		_, err = fmt.Fprintf(r.t.out, "Nothing was restored: %s has no restore points, so this is a new installation.\n", url)
@@ -105,7 +115,11 @@ func (r *restoreCommand) fromBucket(ctx context.Context, url string, h *points.H
 	}
 	if err == nil {
 		meter := newMeter(ctx, r.t, "Restoring", nil, 0)
-		err = h.Restore(ctx, p, r.data, points.RestoreOptions{TakeOver: r.takeOver, Download: r.download, Resume: !r.noResume, Progress: meter.update})
+		err = h.Restore(ctx, p, r.data, points.RestoreOptions{
+			TakeOver: r.takeOver, Overrides: r.overrides, URL: url,
+			Notify:   func(text string) { fmt.Fprintln(r.t.err, "note:", text) },
+			Download: r.download, Resume: !r.noResume, Progress: meter.update,
+		})
 		meter.end()
 	}
 	if err != nil && backup.WasInterrupted(r.data) {
@@ -128,8 +142,8 @@ func (r *restoreCommand) fromBucket(ctx context.Context, url string, h *points.H
 	}
 	next := "The bucket was not changed. For a drill, start a broker with --no-links and without --bucket.\n"
 	if segments > 0 {
-		next = `The bucket was not changed. For a drill, start a broker with --no-links and --bucket. It is a guest, and can
-read those segments only as long as the bucket's owner keeps them. --download makes an independent copy.
+		next = `The bucket was not changed. For a drill, start a broker with --no-links, --bucket and read-only keys. It is a guest, and
+can read those segments only as long as the bucket's owner keeps them. --download makes an independent copy.
 `
 	}
 	next += "Add --no-expiry, or the broker removes the messages that are now beyond their TTL or retention.\n"

@@ -133,6 +133,7 @@ restore:
   archive: "" # a file on the backup volume to restore into the first pod's volume
   url: "" # a bucket to restore in place of an archive, with the credentials in "bucket"
   takeOver: false # continue that backup, whose earlier points then expire; false for a drill
+  discardOffloaded: false # with takeOver: give up the offloaded messages that the selected point lacks
   at: "" # such as "2027-01-05T09:30:00Z"; empty for the newest restore point
   writer: "" # selects the history if two brokers have written to the prefix
   ifEmpty: false # standalone only: restore whenever the pod starts with an empty volume, not in a job

@@ -97,7 +97,7 @@ func (d *directory) checkMounted() error {
 	}
 	_, err := os.Stat(filepath.Join(d.root, incompleteDir))
 	if errors.Is(err, fs.ErrNotExist) {
-		return errors.New("the directory was unmounted or removed; mount it again, or restart the broker if it is lost for good")
+		return errors.New("the directory was unmounted or removed; mount it again, or restart the broker and take over if it is lost for good")
 	}
 	return err
 }

@@ -14,9 +14,6 @@ import (
 
 const (
 	cleanupInterval = time.Hour
-	// noticeDelay follows a session's first point. If the directory is a clone, the original has
-	// noticed that point by then, and has written a foreign one.
-	noticeDelay = 5 * pollInterval
 	// cleanupDelay follows the start of a session.
 	cleanupDelay = 2 * noticeDelay
 	// forgetAfter is how long a writer without objects stays known, in case its last request arrives late.
@@ -52,11 +49,10 @@ func (s *session) survey(ctx context.Context) (*History, objectListing, error) {
 		newestBefore = s.points[n-1]
 	}
 	s.mu.Unlock()
-	h, err := List(ctx, s.Store)
+	h, rival, err := s.listAll(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
-	rival := s.findRival(h)
 	// The other goroutine may have found a rival or written a point during the listing.
 	s.mu.Lock()
 	if rival == "" && s.rival == rivalBefore {
@@ -67,15 +63,6 @@ func (s *session) survey(ctx context.Context) (*History, objectListing, error) {
 	s.mu.Unlock()
 	objects, err := s.checkObjects(ctx, h)
 	return h, objects, err
-}
-
-// findRival records and returns the writer of a foreign point, if there is one.
-func (s *session) findRival(h *History) string {
-	rival := s.known().foreignWriter(h)
-	if rival != "" {
-		s.setRival(rival)
-	}
-	return rival
 }
 
 // collect deletes expired points and unused objects. The objects of an expired point remain until the
@@ -100,13 +87,6 @@ func (s *session) collect(ctx context.Context, now int64) error {
 	s.mu.Lock()
 	s.missing = len(use.lost) + len(h.incomplete())
 	s.mu.Unlock()
-	if s.now()-now > pollInterval.Milliseconds() { // an outage may have hidden a take-over from the polls
-		current, err := List(ctx, s.Store)
-		if err != nil {
-			return err
-		}
-		s.findRival(current)
-	}
 	if s.hasRival() {
 		return nil
 	}
@@ -116,7 +96,7 @@ func (s *session) collect(ctx context.Context, now int64) error {
 		return err
 	}
 	expired, owned := h.expired(horizon), s.known()
-	if visible := s.visible.Load(); visible == 0 || now-visible < noticeDelay.Milliseconds() {
+	if !s.isEstablished(now) {
 		// Uploads that never become a point must not fill the bucket meanwhile.
 		expired, owned = nil, claims{s.writer: now}
 	}
@@ -133,6 +113,7 @@ func (s *session) collect(ctx context.Context, now int64) error {
 	if len(expired)+len(unused) > 0 {
 		s.Log.Info("expired restore points removed", "points", len(expired), "objects", len(unused))
 	}
+	s.deleteMarkers(ctx, h)
 	return nil
 }
 
@@ -182,8 +163,8 @@ func (s *session) deleteAll(ctx context.Context, objects []bucket.Object) error 
 }
 
 func (s *session) delete(ctx context.Context, o bucket.Object) error {
-	if s.hasRival() { // a poll can find one at any time
-		return fmt.Errorf("%s was not deleted, because another broker writes to the same prefix", o.Key)
+	if err := s.checkUncontested(ctx); err != nil {
+		return fmt.Errorf("%s was not deleted: %w", o.Key, err)
 	}
 	// After an outage, another broker may own the object. So the next cleanup repeats a deletion.
 	if err := s.Store.Delete(bucket.Persist(ctx, 0, nil), o.Key); err != nil {
@@ -196,7 +177,7 @@ func (s *session) delete(ctx context.Context, o bucket.Object) error {
 // forgetWriters bounds the owner file.
 func forgetWriters(known claims, h *History, objects objectListing, horizon int64) {
 	present := map[string]bool{}
-	for _, id := range h.all {
+	for _, id := range h.traces() {
 		present[id.Writer] = true
 	}
 	for writer := range objects {

@@ -9,7 +9,9 @@
 //	writer.go                 the schedule and the status
 //	session.go, adopt.go      a writer's first contact with the bucket, and the steps of one point
 //	upload.go, uploaded.go    new bytes become objects, and the writer remembers their extents
-//	ownership.go              which points belong to this data directory
+//	ownership.go, contest.go  which traces belong to this data directory, and the response to others
+//	rightbucket.go            the refusal of an outdated or unmounted bucket
+//	takeover.go, atrisk.go    the checks before a change of the owner
 //	cleanup.go, merge.go      the hourly removal of old points, and the merging of small extents
 //	objects.go, losses.go     the listing of the data objects, and those that it lacks
 //	offload.go, index.go      a round of offloading, and the offloaded segments of a point
@@ -19,7 +21,8 @@
 //
 //   - No key is written twice with different bytes, and a point is written after all its objects.
 //   - A point restores as a crash at one moment would have left the directory.
-//   - The data directory records a point before it is uploaded. A listed point without such a record
+//   - A broker that depends on the prefix leaves a trace there: a point, or a guest's marker.
+//   - The data directory records a trace before it is uploaded. A listed trace without such a record
 //     is foreign, and nothing is deleted while one exists.
 //   - A point needs only objects that its base needs, or that its writer has created since the base.
 //   - No wall clock decides about a deletion, and the newest point never expires.

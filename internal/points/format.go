@@ -93,6 +93,8 @@ type header struct {
 	Known  claims `json:"known,omitempty"` // in a base: the points that its writer owns
 	// Previous, in a base, is the sequence of the last point that the bucket has acknowledged to its writer.
 	Previous int64 `json:"previous,omitempty"`
+	// Poll, in a base, is the time in milliseconds between its writer's listings.
+	Poll int64 `json:"poll_ms,omitempty"`
 }
 
 // document is the content of a point's object: lines of JSON, compressed with gzip.

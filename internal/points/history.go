@@ -22,6 +22,8 @@ type History struct {
 	all    []ID                     // oldest first
 	chains map[chainID][]ID         // Points by chain, each at its Index
 	listed map[string]bucket.Object // by key
+
+	markers []marker
 }
 
 type chainID struct {
@@ -45,6 +47,8 @@ func listFrom(ctx context.Context, store bucket.Store, sequence int64) (*History
 		if id, ok := parseID(o.Key); ok {
 			h.all = append(h.all, id)
 			h.listed[o.Key] = o
+		} else if m, ok := parseMarker(o.Key); ok {
+			h.markers = append(h.markers, m)
 		}
 		return nil
 	})
@@ -61,6 +65,16 @@ func listFrom(ctx context.Context, store bucket.Store, sequence int64) (*History
 		}
 	}
 	return h, nil
+}
+
+// traces returns the markers of guests, and then all points.
+func (h *History) traces() (ids []ID) {
+	for _, m := range h.markers {
+		if m.kind == guestMarker {
+			ids = append(ids, m.id())
+		}
+	}
+	return append(ids, h.all...)
 }
 
 func (h *History) isRestorable(id ID) bool {
@@ -93,6 +107,8 @@ type Point struct {
 	offloaded fileSet // set by loadIndex
 	known     claims  // what its writer owned
 	previous  int64   // the header.Previous of its base
+
+	poll time.Duration // its writer's interval, or 0 for release 0.3.0
 }
 
 // Size returns the total size of the files.
@@ -178,6 +194,7 @@ func (h *History) load(ctx context.Context, id ID) (*Point, error) {
 	err := h.replay(ctx, h.chains[id.chain()][:id.Index+1], func(step ID, d *document, files fileSet) {
 		if step.Index == 0 {
 			p.known, p.previous = d.Known, d.Previous
+			p.poll = time.Duration(d.Poll) * time.Millisecond
 		}
 		p.files = files
 	})
@@ -224,18 +241,19 @@ func (h *History) read(ctx context.Context, id ID) (d *document, err error) {
 	return d, err
 }
 
-// putPoint writes a point, and returns its size.
-func putPoint(ctx context.Context, store bucket.Store, id ID, known claims, previous int64, changes []change) (int64, error) {
-	d := document{header: header{Format: pointFormat, Key: id.key()}, changes: changes}
+// putPoint writes a point, and returns its size. Only a base gets the fields of base.
+func putPoint(ctx context.Context, store bucket.Store, id ID, base header, changes []change) (int64, error) {
+	d := document{changes: changes}
 	if id.Index == 0 {
-		d.Known, d.Previous = known, previous
+		d.header = base
 	}
+	d.Format, d.Key = pointFormat, id.key()
 	body := bucket.Bytes(d.encode())
 	return body.Size, store.Put(ctx, d.Key, body)
 }
 
 // Ping tests the access to a prefix with one request. It lists the points after the highest possible
-// sequence, so the response is empty.
+// sequence, so the response has only markers.
 func Ping(ctx context.Context, store bucket.Store) error {
 	_, err := listFrom(ctx, store, 1<<sequenceBits)
 	return err

@@ -29,17 +29,27 @@ type indexedNode struct {
 
 func playIndexed(t *testing.T, test func(t *testing.T, n *indexedNode)) {
 	play(t, func(t *testing.T, plain *node) {
-		n := &indexedNode{plain, offload.NewTier(offload.NewIndex(plain.disk, testDir), offload.Options{Store: plain.link})}
-		defer n.tier.Close()
-		n.offloading = Offloading{Tier: n.tier, Segments: n, Shortage: func() int64 { return 0 }}
-		n.restart()
+		plain.writer.Stop()
+		n := plain.startIndexed()
 		n.addCold(coldName, coldText)
 		test(t, n)
 	})
 }
 
+func (n *node) startIndexed() *indexedNode {
+	index := must.Get(offload.OpenIndex(n.disk, testDir, false))(n.t)
+	x := &indexedNode{n, offload.NewTier(index, offload.Options{Store: n.link, URL: n.url})}
+	n.t.Cleanup(x.tier.Close)
+	n.offloading.Tier, n.offloading.Segments = x.tier, x
+	n.offloading.Shortage = func() int64 { return 0 }
+	n.start()
+	return x
+}
+
 func (n *indexedNode) Due(int64) (b offload.Batch, _ error) {
-	for name := range n.content() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for name := range n.files {
 		if strings.HasPrefix(name, "streams/7-") {
 			b.Names = append(b.Names, filepath.Base(name))
 		}
@@ -104,7 +114,7 @@ func TestOffloadedObjectsStayWhileAPointNeedsThem(t *testing.T) {
 		"retention": func(n *indexedNode) { n.expire(coldName) },
 		"take-over by a broker without them": func(n *indexedNode) {
 			n.writer.Stop()
-			must.Succeed(n.t, newNode(n.t, n.store).start().writer.TakeOver(n.t.Context()))
+			must.Succeed(n.t, newNode(n.t, n.store).start().writer.TakeOver(n.t.Context(), Overrides{DiscardOffloaded: true}))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

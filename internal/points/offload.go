@@ -1,12 +1,11 @@
 package points
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"path"
-	"slices"
 	"time"
 
 	"github.com/firemq/firemq/internal/bucket"
@@ -28,9 +27,9 @@ type Offloading struct {
 	Tier     *offload.Tier // nil: none
 	Segments offload.Segments
 	Shortage func() int64 // the bytes to free, so that the disk alarm is no longer near
-}
 
-var errConflict = errors.New(`another broker writes to the same prefix; stop it, and run "firemq ctl bucket take-over"`)
+	ProbeOnly bool // check only that the objects exist, before a local copy is removed
+}
 
 // offloadIsUrgent reports whether a round should not wait for the interval.
 func (w *Writer) offloadIsUrgent() bool {
@@ -97,32 +96,59 @@ func (s *session) offload(ctx context.Context, names []string) error {
 		return offload.ErrLosses
 	}
 	var files []offload.File
-	var extents []extent
+	var parts []part
 	for _, name := range names {
 		f, found := s.published[segmentPath(name)]
 		if !found { // retention was faster
 			continue
 		}
 		files = append(files, f.offloaded())
-		extents = append(extents, f.Extents...)
+		for _, e := range f.Extents {
+			parts = append(parts, part{extent: e, name: f.Name})
+		}
 	}
 	if err := s.poll(ctx); err != nil {
 		return err
 	}
-	if s.hasRival() {
+	if !s.mayOffload() {
 		return errConflict
 	}
-	err := inParallel(uploadWorkers, len(extents), func(i int) error {
-		e := extents[i]
-		return probe(ctx, s.Store, e.Object, e.Offset+e.Length)
-	})
-	if isUnusable(err) { // the next point uploads all such objects again
-		return errors.Join(err, s.recheck(ctx))
-	}
-	if err != nil {
+	if err := s.verifyParts(ctx, parts); err != nil {
 		return err
 	}
 	return s.Segments.Offload(files)
+}
+
+// verifyParts downloads what is about to become the only copy. The next point replaces the objects that
+// are missing or damaged.
+func (s *session) verifyParts(ctx context.Context, parts []part) error {
+	faults := make([]error, len(parts))
+	err := inParallel(uploadWorkers, len(parts), func(i int) (err error) {
+		if p := parts[i]; s.ProbeOnly {
+			err = probe(ctx, s.Store, p.Object, p.Offset+p.Length)
+		} else {
+			err = fetch(ctx, s.Store, []part{p}, discard)
+		}
+		if isUnusable(err) {
+			faults[i] = err
+			return nil
+		}
+		return err
+	})
+	fault := cmp.Or(faults...)
+	if fault == nil {
+		return err
+	}
+	unusable := map[string]bool{}
+	for i, p := range parts {
+		if faults[i] != nil {
+			unusable[p.Object] = true
+		}
+	}
+	s.Log.Error("objects are missing or damaged, and are uploaded again; check the object store", "objects", len(unusable), "error", fault)
+	err = s.recheck(ctx) // the same cause may have removed others
+	s.uploaded.forget(unusable)
+	return errors.Join(fault, err)
 }
 
 func (f *file) offloaded() offload.File {
@@ -140,33 +166,6 @@ func probe(ctx context.Context, store bucket.Store, key string, end int64) error
 		_, err := io.Copy(io.Discard, r)
 		return err
 	})
-}
-
-// verifyBucket refuses a prefix that lacks the offloaded segments, so that a stream is never split between
-// two buckets. A copy of the right prefix is accepted.
-func (o *Options) verifyBucket(ctx context.Context, h *History, owner *ownership, takeOver bool) error {
-	if o.Tier == nil {
-		return nil
-	}
-	var err error
-	newest, found := o.Tier.Index.Listing().Last()
-	familiar := !o.Tier.Moved() && slices.ContainsFunc(h.all, owner.Known.cover)
-	if found && !familiar && !takeOver {
-		e := newest.Extents[0]
-		err = probe(ctx, o.Store, e.Object, e.Offset+e.Length)
-	}
-	if isUnusable(err) {
-		fix := "check the bucket's mount or --bucket-endpoint"
-		if o.Tier.Moved() {
-			fix = "correct --bucket, or copy the remaining objects from " + o.Tier.Index.Bucket()
-		}
-		err = fmt.Errorf(`this bucket does not have the offloaded stream segments; %s; `+
-			`only if they are lost for good, run "firemq ctl bucket take-over"`, fix)
-		o.Tier.SetVerified(err)
-	} else if err == nil {
-		o.Tier.SetVerified(nil)
-	}
-	return err
 }
 
 // withReserve lets a write that precedes a round succeed on a full disk.

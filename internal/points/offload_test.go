@@ -116,19 +116,39 @@ func TestSegmentsStayUnlessTheBucketCanReturnThem(t *testing.T) {
 	})
 }
 
-func TestCloneStopsOffloading(t *testing.T) {
+func TestOffloadingContinuesInAConflict(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := prepare(t, vfs.NewMem())
 		b := startTiered(t, disk, new(buckettest.Memory))
 		want(t, "offloaded", b.grow(), 1)
+		b.save()
 		clone := startTiered(t, disk.Synced(), b.store)
-		want(t, "offloaded by both", fmt.Sprint(b.grow(), clone.grow()), "1 1")
-		wantError(t, b.dir.Tier.Status().Paused, "take-over")
+		want(t, "offloaded by both", fmt.Sprint(b.grow(), clone.grow()), "3 3")
+		clone.wantHistory(t)
 		clone.stop()
-		must.Succeed(t, b.writer.TakeOver(t.Context()))
-		want(t, "offloaded after the take-over", b.offloaded(), 3)
+		wantError(t, b.writer.TakeOver(t.Context(), Overrides{}), `stream "history" in vhost "/" (0.1 MiB)`)
+		must.Succeed(t, b.writer.TakeOver(t.Context(), Overrides{DiscardOffloaded: true}))
 		b.wantHistory(t)
 	})
+}
+
+func TestDamagedObjectIsReplacedBeforeItsSegmentLeaves(t *testing.T) {
+	for _, probeOnly := range []bool{false, true} {
+		play(t, func(t *testing.T, plain *node) {
+			text := strings.Repeat("m", packBelow)
+			plain.set(segmentPath(coldName), text)
+			elapse(testInterval)
+			plain.writer.Stop()
+			plain.store.Set(plain.keysWith("mmm")[0], []byte("x"+text[1:]))
+			plain.offloading.ProbeOnly = probeOnly
+			n := plain.startIndexed()
+			want(t, "the local file remains at first", n.content()[segmentPath(coldName)] == text, !probeOnly)
+			if !probeOnly {
+				n.addCold(coldName, text)
+				n.wantDownloaded(text)
+			}
+		})
+	}
 }
 
 func TestWrongBucketChangesNothing(t *testing.T) {

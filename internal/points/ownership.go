@@ -24,15 +24,12 @@ func (c claims) cover(id ID) bool {
 
 func (c claims) add(writer string, sequence int64) { c[writer] = max(c[writer], sequence) }
 
-// foreignWriter returns the writer of the newest point that the claims do not cover, or "".
-func (c claims) foreignWriter(h *History) string {
-	for _, id := range slices.Backward(h.all) {
-		if !c.cover(id) {
-			return id.Writer
-		}
-	}
-	return ""
+func (c claims) coverAll(ids []ID) bool {
+	return !slices.ContainsFunc(ids, func(id ID) bool { return !c.cover(id) })
 }
+
+// foreign returns the traces that the claims do not cover, with the newest point last.
+func (c claims) foreign(h *History) []ID { return slices.DeleteFunc(h.traces(), c.cover) }
 
 // ownership is the content of backup.OwnerFile. A writer saves it before each upload and each cleanup.
 // A copy of the directory therefore does not know the later points, and a deposed leader, which
@@ -45,14 +42,23 @@ type ownership struct {
 	// The points up to this sequence may have bytes that the journal has never committed.
 	Uncommitted int64 `json:"uncommitted,omitempty"`
 
-	Point time.Time `json:"point,omitzero"` // the time of the newest point before the last upload
+	// The time and the URL of a point that the bucket has acknowledged. It is the newest or the one before.
+	Point  time.Time `json:"point,omitzero"`
+	Bucket string    `json:"bucket,omitempty"`
+}
+
+// hasNewestIn reports whether ids has the recorded point or a later one of this directory.
+func (o *ownership) hasNewestIn(ids []ID) bool {
+	return slices.ContainsFunc(ids, func(id ID) bool { return o.Known.cover(id) && !id.Time.Before(o.Point) })
 }
 
 // takeOver makes everything in the bucket known.
 func (o *ownership) takeOver(h *History, objects objectListing) {
 	var newest int64
-	for _, id := range h.all {
+	for _, id := range h.traces() {
 		o.Known.add(id.Writer, id.Sequence)
+	}
+	for _, id := range h.all {
 		newest = max(newest, id.Sequence)
 	}
 	for id := range objects.all() {

@@ -20,9 +20,15 @@ func TestGuestChangesNothing(t *testing.T) {
 			drill.files = n.restore(time.Time{}, "")
 			return drill
 		},
-		"older copy": func(n *node) *node {
-			defer n.work(time.Minute)
+		"copy whose points have expired": func(n *node) *node {
+			defer n.work(4 * testKeep)
 			return n.clone()
+		},
+		"older copy with lenient ownership": func(n *node) *node {
+			defer n.work(time.Minute)
+			c := n.clone()
+			c.lenient = true
+			return c
 		},
 		"damaged owner file": func(n *node) *node {
 			c := n.clone()
@@ -43,11 +49,11 @@ func TestGuestChangesNothing(t *testing.T) {
 				want(t, "sync is refused", errors.Is(guest.writer.Sync(t.Context()), ErrGuest), true)
 				want(t, "changes", guest.puts.Load()+guest.deletes.Load(), 0)
 
-				must.Succeed(t, guest.writer.TakeOver(t.Context()))
+				must.Succeed(t, guest.writer.TakeOver(t.Context(), Overrides{}))
 				wantContent(t, guest.restore(time.Time{}, ""), guest.content())
 				elapse(testKeep)
 				n.wantCurrent()
-				want(t, "state of the original", n.start().status().State, Guest)
+				want(t, "state of the original", n.start().status().State, Conflict)
 			})
 		})
 	}
@@ -72,7 +78,7 @@ func TestCloneOfAnIdleBrokerDeletesNothing(t *testing.T) {
 			clone.wantCurrent()
 
 			clone.writer.Stop()
-			must.Succeed(t, n.writer.TakeOver(t.Context()))
+			must.Succeed(t, n.writer.TakeOver(t.Context(), Overrides{}))
 			wantContent(t, n.restore(time.Time{}, ""), n.content())
 			elapse(2 * time.Hour)
 			want(t, "deletions resume", n.deletes.Load() > before, true)
@@ -90,7 +96,7 @@ func TestTakeOverComparesAllBytes(t *testing.T) {
 		other.set(openStream, body+"diverged"+body)
 		// The first attempt records the take-over, but writes no point.
 		other.slowPuts(0, errUnavailable)
-		wantError(t, other.start().writer.TakeOver(t.Context()), "503")
+		wantError(t, other.start().writer.TakeOver(t.Context(), Overrides{Force: true}), "503")
 		other.hook.Store(nil)
 		other.restart()
 		other.wantCurrent()
@@ -102,10 +108,7 @@ func TestOriginalReturnsAfterATakeOver(t *testing.T) {
 		earlier := time.Now()
 		n.work(30 * time.Minute)
 		n.intercept(func(call) error { return errUnavailable })
-		h := n.history()
-		restored := newNode(t, n.store)
-		restored.files = n.restore(earlier, "")
-		must.Succeed(t, h.takeOver(t.Context(), must.Get(h.Select(t.Context(), earlier, ""))(t), restored.disk, testOwnerFile))
+		restored := must.Get(n.restored(earlier, "", RestoreOptions{TakeOver: true}))(t)
 		want(t, "state", restored.start().status().State, Owning)
 		want(t, "uploads of the restored segment", len(n.keysWith("first")), 1)
 		elapse(6 * time.Hour)

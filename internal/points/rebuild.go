@@ -53,8 +53,7 @@ func (h *History) lastOwn(owner *ownership, at time.Time) (ID, error) {
 	if len(ids) == 0 {
 		return ID{}, errors.New(`the restore points belong to another data directory; check the URL, or use "firemq restore" instead`)
 	}
-	current := slices.ContainsFunc(ids, func(id ID) bool { return !id.Time.Before(owner.Point) })
-	if !current && at.IsZero() {
+	if !owner.hasNewestIn(ids) && at.IsZero() {
 		return ID{}, errors.New("the bucket lacks this directory's newest restore points; check the URL, or accept an older point with --at")
 	}
 	return ids[len(ids)-1], nil

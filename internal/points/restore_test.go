@@ -51,7 +51,7 @@ func restoreSample(t *testing.T, point, object, dir string) (*buckettest.Memory,
 	if err != nil {
 		return store, err
 	}
-	return store, h.Restore(t.Context(), p, dir, RestoreOptions{TakeOver: true})
+	return store, h.Restore(t.Context(), p, dir, RestoreOptions{TakeOver: true, Overrides: Overrides{Force: true}})
 }
 
 func TestInvalidPointLeavesNothing(t *testing.T) {
@@ -164,14 +164,18 @@ func TestFormat1(t *testing.T) {
 	}
 	want(t, "transactions of each point", fmt.Sprint(transactions), "[3 6 9 12]")
 	owner := must.Get(readOwnership(vfs.OS{}, "testdata/format-1/"+backup.OwnerFile))(t)
-	want(t, "foreign writer", owner.Known.foreignWriter(h), "")
+	want(t, "foreign traces", len(owner.Known.foreign(h)), 0)
 }
 
 func FuzzPoint(f *testing.F) {
 	f.Add(sampleKey, samplePoint(sampleFormat))
 	f.Add(sampleKey, samplePoint(sampleFormat)+`{"name":"a","removed":true}`+"\n"+`{"name":"b","keep":1}`)
 	f.Add(sampleObject, string(compressed(samplePoint(sampleFormat))))
+	f.Add("points/guest-5-0123456789ab-60000", "")
 	f.Fuzz(func(t *testing.T, key, text string) {
+		if m, ok := parseMarker(key); ok && (m.sequence < 0 || m.poll < 0 || !filepath.IsLocal(key)) {
+			t.Fatalf("accepted the marker %q", key)
+		}
 		if id, ok := parseID(key); ok && (id.Base < 0 || id.Index < 0 || !filepath.IsLocal(key)) {
 			t.Fatalf("accepted the key %q", key)
 		}

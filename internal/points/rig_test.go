@@ -228,6 +228,8 @@ type node struct {
 	writer     *Writer
 	offloading Offloading
 	interval   time.Duration
+	url        string
+	lenient    bool
 	skew       atomic.Int64 // of the wall clock
 	deposed    atomic.Bool
 	diskLow    atomic.Bool
@@ -256,7 +258,31 @@ func newNode(t *testing.T, store *buckettest.Memory) *node {
 func (n *node) clone() *node {
 	c := newNode(n.t, n.store)
 	c.files, c.disk = n.content(), n.disk.Synced()
+	c.url = n.url
 	return c
+}
+
+// restored returns a node with a restored directory.
+func (n *node) restored(at time.Time, writer string, o RestoreOptions) (*node, error) {
+	h, dir := n.history(), n.t.TempDir()
+	p, err := h.Select(n.t.Context(), at, writer)
+	if err != nil {
+		return nil, err
+	}
+	o.URL = n.url
+	if err := h.Restore(n.t.Context(), p, dir, o); err != nil {
+		return nil, err
+	}
+	c := newNode(n.t, n.store)
+	c.url, c.disk = n.url, download(n.t, h, p)
+	read := func(name string) []byte { return must.Get(os.ReadFile(filepath.Join(dir, name)))(n.t) }
+	for name := range p.files {
+		c.files[name] = string(read(name))
+	}
+	if o.TakeOver {
+		must.Succeed(n.t, vfs.WriteFile(c.disk, testOwnerFile, read(backup.OwnerFile)))
+	}
+	return c, nil
 }
 
 var testOwnerFile = filepath.Join(testDir, backup.OwnerFile)
@@ -271,7 +297,7 @@ func (n *node) start() *node {
 	n.writer = Start(Options{
 		Store: n.link, Source: n.fakeDir, FS: fsys, OwnerFile: testOwnerFile, Interval: n.interval, Keep: testKeep,
 		DiskLow: n.diskLow.Load, Now: func() time.Time { return time.Now().Add(time.Duration(n.skew.Load())) },
-		Log: slog.New(slog.DiscardHandler), Offloading: n.offloading,
+		Log: slog.New(slog.DiscardHandler), Offloading: n.offloading, URL: n.url, Lenient: n.lenient,
 	})
 	n.t.Cleanup(n.writer.Stop)
 	synctest.Wait()

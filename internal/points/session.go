@@ -13,8 +13,6 @@ import (
 )
 
 const (
-	// pollInterval is how soon a writer notices another one.
-	pollInterval = time.Minute
 	// maxChainAge bounds the points that a restore reads. Normally, each cleanup starts a chain earlier.
 	maxChainAge = cleanupInterval + 5*time.Minute
 	// stalledAfter is longer than a commit takes, unless the journal waits for disk space.
@@ -26,15 +24,18 @@ const (
 type session struct {
 	*Options
 	writer   string
-	guest    bool      // it found foreign points, and does nothing else
-	opened   time.Time // monotonic
-	origin   int64     // the sequence at that time
+	guest    bool         // the points are another directory's, so it writes none
+	opened   time.Time    // monotonic
+	origin   atomic.Int64 // the sequence at that time
 	uploaded *uploaded
 	hashing  chan struct{} // see local
 
 	pending, stored atomic.Int64 // bytes
 	attempt         atomic.Int64 // no later upload for a point has a lower sequence
-	visible         atomic.Int64 // the sequence at which the first point arrived, or 0
+	visible         atomic.Int64 // the sequence since which its points have been listed, or 0
+
+	confirming sync.Mutex   // held during checkUncontested
+	confirmed  atomic.Int64 // the sequence of the last listAll
 
 	// Owned by the goroutine that writes points.
 	last      ID      // the newest point that the bucket has acknowledged
@@ -43,13 +44,19 @@ type session struct {
 	polled    time.Time
 	pollFrom  int64 // the lowest sequence that the next poll lists
 
+	wasAbsent    bool // see noteAbsence
+	warnUnmarked sync.Once
+
 	claiming sync.Mutex // held while the owner file is written
 	owner    ownership  // guarded by claiming
 
 	mu      sync.Mutex // never held during I/O
 	points  []ID       // the restorable ones
-	rival   string     // the writer of a foreign point, or ""
+	rival   string     // the writer of a foreign trace, or ""
 	missing int        // objects that points need
+
+	noticed   map[string]bool // the rivals and challenges that it has responded to
+	markerKey string          // of a guest's current marker, or ""
 }
 
 // openSession decides whether the directory owns the prefix. It changes neither of them.
@@ -64,37 +71,48 @@ func openSession(ctx context.Context, o *Options, takeOver bool) (*session, erro
 	if err != nil {
 		return nil, err
 	}
-	if err := o.verifyBucket(ctx, h, &owner, takeOver); err != nil {
+	if !takeOver {
+		err = o.checkBucket(ctx, h, &owner)
+	}
+	o.reportBucket(err)
+	if err != nil {
 		return nil, err
 	}
 	s := &session{
 		Options: o, writer: newWriterID(), opened: time.Now(), polled: time.Now(), points: h.Points,
 		uploaded: newUploaded(fileSet{}), hashing: make(chan struct{}, max(procs.Cores()/4, 1)),
+		noticed: map[string]bool{},
 	}
-	rival := owner.Known.foreignWriter(h)
-	if rival != "" && !takeOver {
-		s.guest, s.rival = true, rival
-		return s, nil
-	}
-	if len(h.Points) > 0 {
-		previous, own := previousPoint(h, &owner)
-		if err := s.adopt(ctx, h, previous, !own || o.NoSync || previous.Sequence <= owner.Uncommitted); err != nil {
-			return nil, err
-		}
-		s.pollFrom = previous.Base
-	}
-	if rival == "" {
-		err = s.checkAdopted(ctx, h, &owner)
-	} else {
-		var objects objectListing
-		objects, err = s.checkObjects(ctx, h)
-		owner.takeOver(h, objects)
+	// A directory that has been writing to the prefix continues, whoever has joined it.
+	continues := owner.hasNewestIn(h.all) && !o.Lenient
+	s.guest = !takeOver && !continues && !owner.Known.coverAll(h.all)
+	if !s.guest {
+		err = s.resume(ctx, h, &owner, takeOver)
 	}
 	if err != nil {
 		return nil, err
 	}
-	s.owner, s.origin = owner, owner.Sequence
+	s.owner = owner
+	s.origin.Store(owner.Sequence)
+	s.observe(h)
 	return s, nil
+}
+
+// resume finds the local bytes that the bucket has already.
+func (s *session) resume(ctx context.Context, h *History, owner *ownership, takeOver bool) error {
+	if len(h.Points) > 0 {
+		previous, own := previousPoint(h, owner)
+		if err := s.adopt(ctx, h, previous, !own || s.NoSync || previous.Sequence <= owner.Uncommitted); err != nil {
+			return err
+		}
+		s.pollFrom = previous.Base
+	}
+	if !takeOver || len(owner.Known.foreign(h)) == 0 {
+		return s.checkAdopted(ctx, h, owner)
+	}
+	objects, err := s.checkObjects(ctx, h)
+	owner.takeOver(h, objects)
+	return err
 }
 
 // previousPoint returns the point that probably has most of the local bytes, and whether it is an
@@ -109,7 +127,7 @@ func previousPoint(h *History, owner *ownership) (id ID, own bool) {
 }
 
 // now returns the current time as a sequence.
-func (s *session) now() int64 { return s.origin + time.Since(s.opened).Milliseconds() }
+func (s *session) now() int64 { return s.origin.Load() + time.Since(s.opened).Milliseconds() }
 
 // claim records a new sequence in the data directory, together with the changes of update.
 func (s *session) claim(update func(*ownership)) (int64, error) {
@@ -133,13 +151,14 @@ func (s *session) poll(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if rival := s.known().foreignWriter(h); rival != "" {
-		s.setRival(rival)
-	}
+	s.observe(h)
 	if s.lacksLast(h) {
 		if err := s.recheck(ctx); err != nil {
 			return err
 		}
+	}
+	if s.hasRival() && (s.lacksLast(h) || time.Since(s.polled) > noticeDelay) {
+		s.noteAbsence()
 	}
 	s.polled = time.Now()
 	s.pollFrom = max(s.pollFrom, s.last.Base)
@@ -156,26 +175,6 @@ func (s *session) recheck(ctx context.Context) error {
 		s.uploaded.requestBase()
 	}
 	return err
-}
-
-func (s *session) setRival(writer string) {
-	s.mu.Lock()
-	known := s.rival == writer
-	s.rival = writer
-	s.mu.Unlock()
-	if known {
-		return
-	}
-	s.Log.Error(`another broker writes to the same prefix, so no restore point is removed; stop it, and run "firemq ctl bucket take-over"`,
-		"writer", writer)
-	// An idle broker must write a point too, or its clone would never find a foreign one.
-	s.uploaded.requestBase()
-}
-
-func (s *session) hasRival() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.rival != ""
 }
 
 func (s *session) reportDamage(name string, offset int64) {
@@ -214,13 +213,23 @@ func (s *session) writePoint(ctx context.Context, pin bool, due ...string) error
 	if err := s.awaitCommit(disk, id); err != nil {
 		return err
 	}
+	first := s.published == nil
 	if err := s.publish(ctx, id); err != nil {
 		// The point may still arrive, and a chain must not have two successors of one point.
 		s.uploaded.requestBase()
 		return err
 	}
 	s.revision = revision
-	return nil
+	if first { // the next upload may be an hour away, and the bucket may have moved
+		_, err = s.claim(s.recordLast)
+	}
+	return err
+}
+
+func (s *session) recordLast(o *ownership) {
+	if s.published != nil {
+		o.Point, o.Bucket = s.last.Time, s.URL
+	}
 }
 
 // awaitCommit stops waiting when segments are due, because the journal may need the space that offloading
@@ -262,11 +271,7 @@ func (s *session) sendGaps(disk *local, due []string) (int64, error) {
 	limiter.Go(func() { u.limitPins(done) })
 	defer limiter.Wait()
 	defer close(done)
-	sequence, err := s.claim(func(o *ownership) {
-		if s.published != nil {
-			o.Point = s.last.Time
-		}
-	})
+	sequence, err := s.claim(s.recordLast)
 	if err != nil {
 		return 0, err
 	}
@@ -292,14 +297,15 @@ func (s *session) publish(ctx context.Context, id ID) error {
 	if len(changes) == 0 {
 		return nil
 	}
-	size, err := putPoint(ctx, s.Store, id, s.known(), s.last.Sequence, changes)
+	fields := header{Known: s.known(), Previous: s.last.Sequence, Poll: s.pollPeriod().Milliseconds()}
+	size, err := putPoint(ctx, s.Store, id, fields, changes)
 	if err != nil {
 		return err
 	}
 	if s.published == nil {
 		s.Log.Info("continuous backup is running", "writer", s.writer)
-		s.visible.Store(max(s.now(), 1))
 	}
+	s.visible.CompareAndSwap(0, max(s.now(), 1))
 	s.last, s.published = id, files
 	s.stored.Add(size)
 	s.mu.Lock()

@@ -137,7 +137,7 @@ func (sim *simulation) offload(b *simBroker, s *session) {
 }
 
 func (sim *simulation) passAnHour(s *session) {
-	s.origin += cleanupInterval.Milliseconds() + 1000
+	s.origin.Add(cleanupInterval.Milliseconds() + 1000)
 	must.Succeed(sim.t, s.cleanup(sim.t.Context()))
 }
 

@@ -9,7 +9,7 @@ type State string
 const (
 	Starting State = "starting" // it has not listed the bucket yet
 	Owning   State = "writer"
-	Guest    State = "guest"    // it writes and deletes nothing
+	Guest    State = "guest"    // it writes no points, and deletes nothing
 	Conflict State = "conflict" // it deletes nothing
 )
 
@@ -17,6 +17,7 @@ const (
 type Status struct {
 	State               State
 	Writer, OtherWriter string
+	Marked              bool // a guest has left its marker
 
 	Points                    int
 	OldestPoint, NewestPoint  time.Time
@@ -64,7 +65,7 @@ func (s *session) describe(status *Status) {
 	}
 	switch {
 	case s.guest:
-		status.State = Guest
+		status.State, status.Marked = Guest, s.markerKey != ""
 	case s.rival != "":
 		status.State, status.Writer = Conflict, s.writer
 	default:

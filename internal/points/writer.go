@@ -21,11 +21,15 @@ const (
 	maxRetryPause = 10 * time.Second
 )
 
+// stopMarkerTimeout keeps a hung store from delaying the stop of an idle broker.
+const stopMarkerTimeout = time.Second
+
 // Options configure a Writer.
 type Options struct {
 	RetryTime time.Duration // for the listings and downloads of a cleanup; see bucket.Persist
 
 	Store     bucket.Store
+	URL       string // of Store
 	Source    backup.Source
 	FS        vfs.FS // of OwnerFile
 	OwnerFile string // a path
@@ -36,6 +40,10 @@ type Options struct {
 	Now            func() time.Time // the wall clock, which only names points
 	Log            *slog.Logger
 
+	// Lenient applies the rules of release 0.3.0. Any foreign point at the start makes the broker a guest, a
+	// guest leaves no marker, a conflict pauses offloading, and a take-over is not checked.
+	Lenient bool
+
 	Offloading
 }
 
@@ -43,14 +51,15 @@ type Options struct {
 type Writer struct {
 	o       Options
 	wake    chan struct{} // holds one token
+	running context.Context
 	cancel  context.CancelFunc
-	stopped <-chan struct{}
-	done    chan struct{}
+	workers sync.WaitGroup // run, and the checks of take-overs
 
 	// Owned by run.
 	stopCleanups func()        // nil without a session that writes
 	retryPause   time.Duration // 0 unless the last attempt failed
 	gone         string        // the file that the last attempt lost
+	pollFailed   bool          // the next attempt repeats the poll, and reports the error
 	roundFailed  time.Time     // zero unless the last round of offloading failed
 
 	mu         sync.Mutex // never held during I/O
@@ -81,29 +90,63 @@ type request struct {
 // Start returns at once, without any I/O.
 func Start(o Options) *Writer {
 	ctx, cancel := context.WithCancel(context.Background())
-	w := &Writer{
-		o: o, wake: make(chan struct{}, 1), cancel: cancel, stopped: ctx.Done(), done: make(chan struct{}),
-		current: time.Now(),
-	}
-	go w.run(ctx)
+	w := &Writer{o: o, wake: make(chan struct{}, 1), running: ctx, cancel: cancel, current: time.Now()}
+	w.workers.Go(func() { w.run(ctx) })
 	return w
 }
 
 // Stop abandons all requests. It can wait for the Source, but never for the bucket.
 func (w *Writer) Stop() {
-	w.cancel()
-	<-w.done
+	w.mu.Lock()
+	w.cancel() // under the lock, so that TakeOver starts no further worker
+	w.mu.Unlock()
+	w.workers.Wait()
 }
 
-// Flush returns when a point has everything that was committed before the call, or an attempt has failed.
-func (w *Writer) Flush(ctx context.Context) error { return w.await(ctx, writeOnly) }
+func (w *Writer) currentSession() *session {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.session
+}
 
-// Sync is Flush for an operator who is about to rely on the point. It first lists the prefix, so that
+// Finish precedes a clean stop. It returns when a point has everything that was committed before the call,
+// or an attempt has failed.
+func (w *Writer) Finish(ctx context.Context) error {
+	if err := w.await(ctx, writeOnly); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, stopMarkerTimeout)
+	defer cancel()
+	// Without the marker, a take-over only takes longer.
+	_ = putMarker(ctx, w.o.Store, stoppedDir+w.currentSession().writer)
+	return nil
+}
+
+// Sync writes a point for an operator who is about to rely on it. It first lists the prefix, so that
 // the point needs no object that has been lost since the last cleanup.
 func (w *Writer) Sync(ctx context.Context) error { return w.await(ctx, surveyFirst) }
 
-// TakeOver makes this broker the owner of all points, and then writes one. It continues if ctx ends.
-func (w *Writer) TakeOver(ctx context.Context) error { return w.await(ctx, takeOverFirst) }
+// TakeOver makes this broker the owner of all traces, and then writes a point. It continues if ctx ends.
+func (w *Writer) TakeOver(ctx context.Context, overrides Overrides) error {
+	if w.o.Lenient {
+		return w.await(ctx, takeOverFirst)
+	}
+	r := &request{done: make(chan struct{})}
+	w.mu.Lock()
+	if w.running.Err() == nil {
+		w.workers.Go(func() {
+			defer close(r.done)
+			r.err = w.checkTakeOver(w.running, overrides)
+			if r.err != nil {
+				w.o.Log.Warn("cannot take over the bucket", "error", r.err)
+				return
+			}
+			r.err = w.await(w.running, takeOverFirst)
+		})
+	}
+	w.mu.Unlock()
+	return w.result(ctx, r)
+}
 
 var errStopped = errors.New("the broker is stopping or is no longer the cluster's leader; retry")
 
@@ -119,10 +162,14 @@ func (w *Writer) await(ctx context.Context, t task) error {
 	r := w.next
 	r.task = max(r.task, t)
 	w.mu.Unlock()
+	return w.result(ctx, r)
+}
+
+func (w *Writer) result(ctx context.Context, r *request) error {
 	select {
 	case <-r.done:
 		return r.err
-	case <-w.stopped:
+	case <-w.running.Done():
 		return errStopped
 	case <-ctx.Done():
 		return ctx.Err()
@@ -130,13 +177,12 @@ func (w *Writer) await(ctx context.Context, t task) error {
 }
 
 func (w *Writer) run(ctx context.Context) {
-	defer close(w.done)
 	defer w.endCleanups()
 	w.inheritAge()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	// Polls have their own timer, because the interval can be longer than noticeDelay.
-	polls := time.NewTicker(pollInterval)
+	polls := time.NewTicker(w.o.pollPeriod())
 	defer polls.Stop()
 	var urgency <-chan time.Time
 	if w.o.Tier != nil {
@@ -167,7 +213,7 @@ func (w *Writer) pollFindsNothing(ctx context.Context) bool {
 		return true
 	}
 	if err := s.poll(ctx); err != nil {
-		s.polled = time.Time{} // the attempt repeats it, and reports the error
+		w.pollFailed = true
 		return false
 	}
 	return !s.uploaded.needsBase()
@@ -217,8 +263,10 @@ func (w *Writer) attempt(ctx context.Context, t task, due []string) error {
 	err := ctx.Err()
 	switch {
 	case err != nil:
-	case w.session == nil || w.session.guest || t == takeOverFirst:
+	case w.session == nil || t == takeOverFirst:
 		err = w.open(ctx, t == takeOverFirst)
+	case w.session.guest:
+		err = w.pollAsGuest(ctx)
 	case t == surveyFirst:
 		err = w.session.recheck(ctx)
 	}
@@ -227,11 +275,13 @@ func (w *Writer) attempt(ctx context.Context, t task, due []string) error {
 	}
 	s := w.session
 	if s.guest {
+		s.markGuest(ctx)
 		return fmt.Errorf("%w (writer %s); %s", ErrGuest, s.rival, guestFix)
 	}
 	// After a long outage or pause, another owner may have removed what the next point would refer to.
 	// An idle broker also needs a request to learn whether a failure has ended.
-	if w.retryPause > 0 || time.Since(s.polled) > 2*pollInterval {
+	if w.retryPause > 0 || w.pollFailed || time.Since(s.polled) > 2*pollInterval {
+		w.pollFailed = false
 		if err := s.poll(ctx); err != nil {
 			return err
 		}
@@ -240,15 +290,20 @@ func (w *Writer) attempt(ctx context.Context, t task, due []string) error {
 	return s.writePoint(ctx, w.retryPause == 0, due...)
 }
 
+func (w *Writer) pollAsGuest(ctx context.Context) error {
+	guest, err := w.session.remainsGuest(ctx)
+	if err != nil || guest {
+		return err
+	}
+	return w.open(ctx, false)
+}
+
 func (w *Writer) open(ctx context.Context, takeOver bool) error {
 	w.endCleanups()
 	defer w.startCleanups(ctx) // after an error, the previous session continues
 	s, err := openSession(ctx, &w.o, takeOver)
 	if err != nil {
 		return err
-	}
-	if s.guest && w.session == nil {
-		w.o.Log.Error(ErrGuest.Error()+"; "+guestFix, "writer", s.rival)
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -292,12 +347,15 @@ func (w *Writer) record(began time.Time, err error) time.Duration {
 	if err != nil && !errors.Is(err, ErrGuest) {
 		w.setError(err)
 		w.retryPause = min(max(2*w.retryPause, minRetryPause), maxRetryPause)
+		if isWrongBucket(err) { // the check can list millions of objects
+			return max(w.retryPause, min(10*time.Since(began), cleanupDelay))
+		}
 		return w.retryPause
 	}
 	w.setError(nil)
 	w.retryPause = 0
 	if err != nil {
-		return pollInterval
+		return w.o.pollPeriod()
 	}
 	w.mu.Lock()
 	w.current = began

@@ -38,7 +38,7 @@ func TestRequestsOfAnIdleHour(t *testing.T) {
 		requests, puts := n.requests.Load(), n.puts.Load()
 		elapse(time.Hour)
 		want(t, "PUTs", n.puts.Load()-puts, 1)
-		want(t, "requests: 62 LISTs, a GET for each base, a PUT and a DELETE", n.requests.Load()-requests, 67)
+		want(t, "requests: 63 LISTs, a GET for each base, a PUT and a DELETE", n.requests.Load()-requests, 68)
 		want(t, "the age is within the interval", n.status().Age <= testInterval, true)
 	})
 }

@@ -10,6 +10,8 @@ type BucketStatus struct {
 	OtherWriter     string  `json:"other_writer,omitempty"` // in the states guest and conflict
 	IntervalSeconds float64 `json:"interval_seconds"`
 	KeepSeconds     float64 `json:"keep_seconds"`
+	// GuestMarker says that a guest has left a marker, which keeps the prefix's owner from deleting.
+	GuestMarker bool `json:"guest_marker,omitempty"`
 
 	Points      int       `json:"points"`
 	OldestPoint time.Time `json:"oldest_point,omitzero"`
@@ -71,6 +73,6 @@ const (
 	BucketStandby  = "standby"  // this cluster node is not the leader
 	BucketStarting = "starting" // the broker has not listed the bucket yet
 	BucketWriter   = "writer"   // the broker writes points and removes old ones
-	BucketGuest    = "guest"    // the prefix has another broker's points, so this one writes nothing
-	BucketConflict = "conflict" // another broker writes too, so this one deletes nothing
+	BucketGuest    = "guest"    // the prefix has another broker's points, so this one writes none
+	BucketConflict = "conflict" // another broker uses the prefix too, so this one deletes nothing
 )

@@ -50,12 +50,35 @@ func TestInteropRclone(t *testing.T) {
 	}).test(t)
 }
 
+func TestInteropSeaweedFS(t *testing.T) {
+	t.Parallel()
+	program := brokertest.Need(t, ".cache", "seaweedfs", "bin", "weed")
+	portOf := func(address string) string { return address[strings.LastIndex(address, ":")+1:] }
+	flags := []string{
+		"server", "-s3", "-ip=127.0.0.1", "-master.telemetry=false", "-s3.port.iceberg=0", "-volume.max=100", "-master.volumeSizeLimitMB=100",
+	}
+	for _, name := range []string{"master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "filer.port", "filer.port.grpc", "s3.port.grpc"} {
+		flags = append(flags, "-"+name+"="+portOf(brokertest.FreeAddress(t)))
+	}
+	s := startExternal(t, func(s *external) *exec.Cmd {
+		cmd := exec.Command(program, append(flags, "-dir="+s.dir, "-s3.port="+portOf(s.address))...)
+		cmd.Dir = s.dir
+		cmd.Env = []string{"AWS_ACCESS_KEY_ID=" + s.AccessKey, "AWS_SECRET_ACCESS_KEY=" + s.SecretKey, "TMPDIR=" + s.dir}
+		return cmd
+	})
+	s.createsBuckets = true
+	t.Run("offloading", func(t *testing.T) { testEveryReader(t, s.prefix("offloading")) })
+	s.test(t)
+}
+
 // external is an S3 server in another process.
 type external struct {
 	bucket.Config
 	dir, address string
 	command      func(*external) *exec.Cmd
 	process      *brokertest.Process
+
+	createsBuckets bool // at their first upload
 }
 
 func startExternal(t *testing.T, command func(*external) *exec.Cmd) *external {
@@ -72,8 +95,9 @@ func (s *external) start(t *testing.T) {
 	cmd.Env = append(cmd.Env, "HOME="+t.TempDir())
 	s.process = brokertest.Spawn(t, cmd)
 	client := open(t, s.Config)
-	must.Succeed(t, must.Poll(100*time.Millisecond, must.Timeout, func() error {
-		return client.List(t.Context(), "empty/", "", nil)
+	const startTimeout = 2 * time.Minute // SeaweedFS first elects a leader, which takes about 20 seconds
+	must.Succeed(t, must.Poll(100*time.Millisecond, startTimeout, func() error {
+		return client.Put(t.Context(), "ready", bucket.Bytes([]byte("yes"))) // SeaweedFS creates the bucket for it
 	}))
 }
 
@@ -137,7 +161,9 @@ func (s *external) testPaging(t *testing.T) {
 func (s *external) testWrongSettings(t *testing.T) {
 	s.wantRefusal(t, "check --bucket-access-key", func(c *bucket.Config) { c.AccessKey = "wrong-access-key" })
 	s.wantRefusal(t, "check --bucket-secret-key", func(c *bucket.Config) { c.SecretKey = "wrong-secret-key" })
-	s.wantRefusal(t, "the bucket does not exist", func(c *bucket.Config) { c.URL = "s3://absent/mq" })
+	if !s.createsBuckets {
+		s.wantRefusal(t, "the bucket does not exist", func(c *bucket.Config) { c.URL = "s3://absent/mq" })
+	}
 	s.wantRefusal(t, "use http://", func(c *bucket.Config) { c.Endpoint = "https://" + s.address })
 }
 

@@ -208,7 +208,8 @@ func TestToolsContinueAfterTheLossOfTheBucket(t *testing.T) {
 	b.Options.Flags = backedUp(t, r.store, "1h").Flags
 	b.Start(t)
 	r.run(1, "--local-only", data, "ctl", "backup", file)
-	r.run(0, "", data, "ctl", "bucket", "take-over", "--yes")
+	r.run(1, "lacks this broker's offloaded messages", data, "ctl", "bucket", "take-over", "--yes")
+	r.run(0, "", data, "ctl", "bucket", "take-over", "--yes", "--discard-offloaded")
 	r.run(1, "acknowledge-losses", data, "ctl", "backup", file)
 	r.run(1, "DAMAGE offloaded segment", data, "bucket", "verify", r.store.URL)
 	r.run(0, "", data, "ctl", "acknowledge-losses")

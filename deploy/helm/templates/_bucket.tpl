@@ -45,6 +45,9 @@
     {{- if $restore.takeOver }}
     - --take-over
     {{- end }}
+    {{- if $restore.discardOffloaded }}
+    - --discard-offloaded
+    {{- end }}
     {{- with $restore.at }}
     - --at={{ . }}
     {{- end }}

@@ -99,7 +99,7 @@ var rules = []rule{
 	{"more-sdks", "test/compat", "Rust* Package* *Example*"},
 	{"more-sdks", "test/conformance", "Rust Interop*"},
 
-	{"tiered", "test/bucket", "Tiered*"},
+	{"tiered", "test/bucket", "Tiered* InteropSeaweedFS"},
 	{"bucket", "test/bucket", "*"},
 
 	{"clock", "test/clock", "*"},
