@@ -20,7 +20,8 @@ type site struct {
 	buckets  []*buckettest.Memory // the index is the URL
 	hosts    []*host
 	segments int
-	steps    []string
+
+	steps, violations []string
 }
 
 // host has a data directory.
@@ -47,8 +48,8 @@ var siteSteps = []struct {
 	{"restore", 2, (*site).restore},
 	{"take over", 2, (*site).takeOver},
 	{"move the bucket", 1, (*site).moveBucket},
-	{"start with any URL", 1, func(s *site, h *host) { s.startOn(h, s.rng.IntN(len(s.buckets))) }},
-	{"pass keep", 2, func(*site, *host) { elapse(testKeep + 3*cleanupInterval) }},
+	{"start with any URL", 2, func(s *site, h *host) { s.startOn(h, s.rng.IntN(len(s.buckets))) }},
+	{"pass keep", 2, (*site).passKeep},
 }
 
 func TestOperatorMistakes(t *testing.T) {
@@ -81,8 +82,9 @@ func (s *site) step() {
 
 func (s *site) require(holds bool, violation string) {
 	s.t.Helper()
-	if !holds {
-		s.t.Fatalf("%s, after %q", violation, s.steps)
+	if !holds && !slices.Contains(s.violations, violation) {
+		s.violations = append(s.violations, violation)
+		s.t.Errorf("%s, after %q", violation, s.steps)
 	}
 }
 
@@ -136,6 +138,16 @@ func (s *site) deleteSegment(h *host) {
 	}
 }
 
+// passKeep lets the owners delete what their retention has removed.
+func (s *site) passKeep(*host) {
+	for _, h := range s.hosts {
+		if h.is(Owning) {
+			s.deleteSegment(h)
+		}
+	}
+	elapse(testKeep + 3*cleanupInterval)
+}
+
 func (s *site) stop(h *host) {
 	if h.is(Owning, Conflict) && s.rng.IntN(2) == 0 {
 		must.Succeed(s.t, h.writer.Finish(s.t.Context()))
@@ -165,6 +177,7 @@ func (s *site) moveBucket(h *host) {
 	s.buckets = append(s.buckets, copyOf(h.home))
 	s.startOn(h, len(s.buckets)-1)
 	s.require(!movable || h.is(Owning, Conflict), "a complete copy of a bucket is refused")
+	s.offload(h)
 }
 
 func copyOf(store *buckettest.Memory) *buckettest.Memory {
