@@ -9,6 +9,7 @@ import (
 	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/internal/dataformat"
+	"github.com/firemq/firemq/internal/queuekey"
 	"github.com/firemq/firemq/route"
 )
 
@@ -36,19 +37,13 @@ func NewPolicyUpdate(b *Broker) *PolicyUpdate {
 // Put adds the creation or replacement of a policy. Error: PreconditionFailed (a cluster node is too
 // old for one of its keys, or it asks for tiered storage in vain).
 func (u *PolicyUpdate) Put(d PolicyDef) *Error {
-	var err error
-	switch {
-	case d.NeedsFormat10():
-		err = u.b.requireFormat(dataformat.RabbitMQ43)
-	case policy.SetsCompaction(d.Definition):
-		err = u.b.requireFormat(dataformat.Cleanup)
-	}
+	err := u.b.requireFormat(queuekey.PolicyFormat(d.Definition, d.RabbitMQSemantics()))
 	if d.SetsOffloading() && !u.Imported {
 		// A stored policy can still be edited after the bucket has been removed.
 		stored := u.b.Policy(d.VHost, d.Name, d.Operator).SetsOffloading()
 		err = cmp.Or(policy.CheckOffloading(nil, d.Definition, stored || u.b.HasBucket()), err)
 	}
-	if federates(d.Policy) {
+	if federates(d.Policy) { // this error precedes the others
 		err = cmp.Or(u.b.requireFormat(dataformat.Federation), err)
 	}
 	if err != nil {

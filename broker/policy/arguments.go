@@ -4,30 +4,25 @@
 // Everything here is a pure function of its arguments, safe for any goroutine. The texts are
 // RabbitMQ's, word for word. A resource is given as they print it: "queue 'q' in vhost '/'".
 //
-// One table, arguments, lists every x-argument of a queue: its check, the queue types that know
-// it, and, by its order, when it is checked and compared. Another one, settings, lists the keys of
-// policies.
+// The table in internal/queuekey declares the keys and their valid values.
 package policy
 
 import (
 	"fmt"
-	"math"
-	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/dedup"
+	"github.com/firemq/firemq/internal/queuekey"
 )
 
 // Type is a queue's type (x-queue-type).
 type Type uint8
 
 const (
-	Classic Type = 1 << iota
-	Quorum
-	Stream
+	Classic = Type(queuekey.Classic)
+	Quorum  = Type(queuekey.Quorum)
+	Stream  = Type(queuekey.Stream)
 )
 
 // String is the type as x-queue-type and the management API spell it.
@@ -49,7 +44,7 @@ const (
 	QuorumDeliveryLimit = 20
 
 	// MaxTTL is the longest time to live and queue lease in ms: ten years.
-	MaxTTL = 315_360_000_000
+	MaxTTL = queuekey.MaxTTL
 )
 
 // Properties are the flags of a queue.declare that its arguments depend on.
@@ -101,57 +96,11 @@ func invalid(format string, args ...any) *Invalid {
 	return &Invalid{Text: fmt.Sprintf(format, args...)}
 }
 
-// argument is one x-argument of a queue.
-type argument struct {
-	key   string
-	types Type // that know it; any other type refuses it
-	// check gives the reason why v is refused, "" for none.
-	check func(v table.Value, all table.Table) string
-}
+// strictArguments is in the order in which RabbitMQ checks and compares.
+var strictArguments = queuekey.Where(func(k *queuekey.Key) bool { return k.Check == queuekey.Always })
 
-const both = Classic | Quorum
-
-// arguments is in the order in which RabbitMQ checks and compares. Arguments that are not listed are
-// stored with the queue and mean nothing.
-var arguments = []argument{
-	{"x-expires", both, checkExpires},
-	{"x-message-ttl", both, checkTTL},
-	{"x-dead-letter-exchange", both, checkString},
-	{"x-dead-letter-routing-key", both, checkDeadLetterKey},
-	{"x-dead-letter-strategy", Quorum, oneOf("invalid_dlx_strategy", strategies...)},
-	{"x-max-length", both, checkNatural},
-	{"x-max-length-bytes", both | Stream, checkNatural},
-	{"x-max-in-memory-length", Quorum, checkNatural},
-	{"x-max-in-memory-bytes", Quorum, checkNatural},
-	{"x-max-priority", Classic, checkMaxPriority},
-	{"x-overflow", both, oneOf("invalid_overflow", overflows...)},
-	{"x-queue-mode", Classic, checkMode},
-	{"x-queue-version", Classic, checkVersion},
-	{"x-single-active-consumer", both, checkBool},
-	{"x-expire-anywhere", both, checkBool},
-	{"x-consumer-timeout", both, checkNatural},
-	{"x-queue-type", both | Stream, checkType},
-	{"x-quorum-initial-group-size", Quorum, checkPositive},
-	{"x-delivery-limit", both, checkInt},
-	{"x-message-deduplication", both, checkSwitch},
-	{"x-cache-size", both, checkCache(dedup.MaxSize)},
-	{"x-cache-ttl", both, checkCache(MaxTTL)},
-	{"x-deduplication-by", both, checkBy},
-	{"x-queue-master-locator", Classic, checkAny},
-	{"x-queue-leader-locator", both | Stream, oneOf("invalid_queue_locator_arg", leaderLocators...)},
-	{"x-max-age", Stream, checkAge},
-	{"x-stream-max-segment-size-bytes", Stream, checkSegmentSize},
-	{"x-stream-filter-size-bytes", Stream, checkFilterSize},
-	{"x-kafka-max-message-bytes", Stream, checkNatural},
-	{"x-initial-cluster-size", Stream, checkPositive},
-}
-
-var (
-	overflows      = []string{"drop-head", "reject-publish", "reject-publish-dlx"}
-	strategies     = []string{"at-most-once", "at-least-once"}
-	modes          = []string{"default", "lazy"}
-	leaderLocators = []string{"client-local", "balanced", "random", "least-leaders"}
-)
+// has reports whether queues of the type have the key's argument.
+func (t Type) has(k *queuekey.Key) bool { return Type(k.Argument)&t != 0 }
 
 // Parse checks the arguments of a new queue and makes its Settings, without any policy.
 func Parse(args table.Table, p Properties, resource string) (Settings, *Invalid) {
@@ -162,17 +111,16 @@ func Parse(args table.Table, p Properties, resource string) (Settings, *Invalid)
 	if v, ok := args.Get("x-dead-letter-exchange"); ok && v.Kind != table.String {
 		return Settings{}, wrongType("x-dead-letter-exchange", v, resource)
 	}
-	for i := range arguments {
-		a := &arguments[i]
-		if v, ok := args.Get(a.key); ok {
-			if reason := a.check(v, args); reason != "" {
-				return Settings{}, invalid("invalid arg '%s' for %s: %s", a.key, resource, reason)
+	for _, k := range strictArguments {
+		if v, ok := args.Get(k.ArgumentName()); ok {
+			if reason := checkArgument(k, v, args); reason != "" {
+				return Settings{}, invalid("invalid arg '%s' for %s: %s", k.ArgumentName(), resource, reason)
 			}
 		}
 	}
-	for i := range args {
-		if a := argumentOf(args[i].Name); a != nil && a.types&s.Type == 0 {
-			return Settings{}, invalid("invalid arg '%s' for %s of queue type %s", a.key, resource, s.Type.module())
+	for _, f := range args {
+		if k := queuekey.OfArgument(f.Name); k.Check == queuekey.Always && !s.Type.has(k) {
+			return Settings{}, invalid("invalid arg '%s' for %s of queue type %s", f.Name, resource, s.Type.module())
 		}
 	}
 	if s.Type != Classic {
@@ -195,6 +143,22 @@ func Parse(args table.Table, p Properties, resource string) (Settings, *Invalid)
 	}
 	s.apply(args)
 	return s, nil
+}
+
+// checkNewArguments validates the arguments of a queue type that Parse tolerates, and reports whether
+// there are any. CheckOffloading validates those of tiered storage.
+func checkNewArguments(t Type, args table.Table, resource string) (found bool, bad *Invalid) {
+	for _, f := range args {
+		k := queuekey.OfArgument(f.Name)
+		if k.Check != queuekey.WhenNew || !t.has(k) || k.Feature == queuekey.Offloading {
+			continue
+		}
+		if reason := checkArgument(k, f.Value, args); reason != "" {
+			return true, invalid("invalid arg '%s' for %s: %s", f.Name, resource, reason)
+		}
+		found = true
+	}
+	return found, nil
 }
 
 // apply takes over arguments that have been checked.
@@ -281,15 +245,6 @@ func typeOf(args table.Table) Type {
 	return Classic
 }
 
-func argumentOf(key string) *argument {
-	for i := range arguments {
-		if arguments[i].key == key {
-			return &arguments[i]
-		}
-	}
-	return nil
-}
-
 func wrongType(key string, v table.Value, resource string) *Invalid {
 	return invalid("invalid type '%s' for arg '%s' in %s", v.Kind, key, resource)
 }
@@ -307,11 +262,11 @@ func AlternateExchange(args table.Table, resource string) (string, *Invalid) {
 }
 
 // consumerArguments is in the order in which RabbitMQ checks.
-var consumerArguments = []argument{
-	{"x-priority", both, checkInt},
-	{"x-consumer-timeout", both, checkNatural},
-	{"x-cancel-on-ha-failover", both, checkBool},
-	{"x-count-disconnects", both, checkBool},
+var consumerArguments = []*queuekey.Key{
+	{Name: "x-priority", Value: queuekey.Signed},
+	{Name: "x-consumer-timeout", Value: queuekey.Natural},
+	{Name: "x-cancel-on-ha-failover", Value: queuekey.Switch},
+	{Name: "x-count-disconnects", Value: queuekey.Switch},
 }
 
 // Consumer is what its arguments make of a consumer.
@@ -326,16 +281,15 @@ type Consumer struct {
 // ParseConsumer checks the arguments of a basic.consume and reads them.
 func ParseConsumer(args table.Table, resource string) (Consumer, *Invalid) {
 	c := Consumer{Timeout: queue.None}
-	for i := range consumerArguments {
-		a := &consumerArguments[i]
-		v, ok := args.Get(a.key)
+	for _, k := range consumerArguments {
+		v, ok := args.Get(k.Name)
 		if !ok {
 			continue
 		}
-		if reason := a.check(v, args); reason != "" {
-			return Consumer{}, invalid("invalid arg '%s' for %s: %s", a.key, resource, reason)
+		if reason := checkValue(k, v); reason != "" {
+			return Consumer{}, invalid("invalid arg '%s' for %s: %s", k.Name, resource, reason)
 		}
-		switch n, _ := v.AsInt(); a.key {
+		switch n, _ := v.AsInt(); k.Name {
 		case "x-priority":
 			c.Priority = n
 		case "x-consumer-timeout":
@@ -343,124 +297,4 @@ func ParseConsumer(args table.Table, resource string) (Consumer, *Invalid) {
 		}
 	}
 	return c, nil
-}
-
-// The checks give RabbitMQ's reason, an Erlang term, or "" for a good value.
-
-func checkAny(table.Value, table.Table) string { return "" }
-
-func checkInt(v table.Value, _ table.Table) string {
-	if !v.IsInt() {
-		return quote("expected integer, got " + v.Kind.String())
-	}
-	return ""
-}
-
-func checkNatural(v table.Value, all table.Table) string {
-	if reason := checkInt(v, all); reason != "" {
-		return reason
-	}
-	if n, _ := v.AsInt(); n < 0 {
-		return fmt.Sprintf("{value_negative,%d}", n)
-	}
-	return ""
-}
-
-func checkPositive(v table.Value, all table.Table) string {
-	if reason := checkNatural(v, all); reason != "" {
-		return reason
-	}
-	if v.Num == 0 {
-		return "{value_zero,0}"
-	}
-	return ""
-}
-
-func checkTTL(v table.Value, all table.Table) string {
-	if reason := checkNatural(v, all); reason != "" {
-		return reason
-	}
-	if v.Num > MaxTTL {
-		return fmt.Sprintf("{value_too_large,%d}", v.Num)
-	}
-	return ""
-}
-
-func checkExpires(v table.Value, all table.Table) string {
-	if reason := checkPositive(v, all); reason != "" {
-		return reason
-	}
-	return checkTTL(v, all)
-}
-
-func checkMaxPriority(v table.Value, all table.Table) string {
-	if reason := checkNatural(v, all); reason != "" {
-		return reason
-	}
-	if v.Num > math.MaxUint8 {
-		return fmt.Sprintf("{max_value_exceeded,%d}", v.Num)
-	}
-	return ""
-}
-
-func checkBool(v table.Value, _ table.Table) string {
-	if v.Kind != table.Bool {
-		return unacceptable(v)
-	}
-	return ""
-}
-
-func checkString(v table.Value, _ table.Table) string {
-	if v.Kind != table.String {
-		return unacceptable(v)
-	}
-	return ""
-}
-
-func unacceptable(v table.Value) string { return "{unacceptable_type," + v.Kind.String() + "}" }
-
-func checkDeadLetterKey(v table.Value, all table.Table) string {
-	if reason := checkString(v, all); reason != "" {
-		return reason
-	}
-	if _, ok := all.Get("x-dead-letter-exchange"); !ok {
-		return "routing_key_but_no_dlx_defined"
-	}
-	return ""
-}
-
-// oneOf makes a check for a string that is one of values.
-func oneOf(otherwise string, values ...string) func(table.Value, table.Table) string {
-	return func(v table.Value, all table.Table) string {
-		if reason := checkString(v, all); reason != "" {
-			return reason
-		}
-		if !slices.Contains(values, v.Str) {
-			return otherwise
-		}
-		return ""
-	}
-}
-
-func checkMode(v table.Value, all table.Table) string {
-	return oneOf(quote("unsupported queue mode '"+v.Str+"'"), modes...)(v, all)
-}
-
-func checkVersion(v table.Value, all table.Table) string {
-	if reason := checkNatural(v, all); reason != "" {
-		return reason
-	}
-	if v.Num != 1 && v.Num != 2 {
-		return quote("unsupported queue version '" + strconv.FormatUint(v.Num, 10) + "'")
-	}
-	return ""
-}
-
-func checkType(v table.Value, all table.Table) string {
-	return oneOf(quote("unsupported queue type '"+v.Str+"'"), Classic.String(), Quorum.String(), Stream.String())(v, all)
-}
-
-// quote prints a string as an Erlang term.
-func quote(s string) string {
-	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(s) + `"`
 }

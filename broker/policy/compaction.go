@@ -1,11 +1,11 @@
 package policy
 
 import (
-	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/queuekey"
 )
 
 // The policy keys of log compaction. The stream arguments have the prefix "x-".
@@ -17,7 +17,7 @@ const (
 	minDirtyRatio    = "min-cleanable-dirty-ratio"
 )
 
-var compactionKeys = []string{cleanupPolicy, deleteRetention, minCompactionLag, maxCompactionLag, minDirtyRatio}
+var compactionKeys = queuekey.Where(func(k *queuekey.Key) bool { return k.Feature == queuekey.Compaction })
 
 // Cleanup says how a stream gives up messages. Times are in ms.
 type Cleanup struct {
@@ -36,19 +36,19 @@ type Cleanup struct {
 func StreamCleanup(args, definition table.Table) Cleanup {
 	c := Cleanup{Delete: true, DeleteRetention: 86400e3, MinDirtyRatio: 0.5}
 	valid := true
-	for _, key := range compactionKeys {
-		v, set := args.Get("x-" + key)
+	for _, k := range compactionKeys {
+		v, set := args.Get(k.ArgumentName())
 		if !set {
-			v, set = definition.Get(key)
+			v, set = definition.Get(k.Name)
 		}
 		if !set {
 			continue
 		}
-		if cleanupArgument("x-"+key).check(v, args) != "" {
+		if !accepts(k.Value, v) {
 			valid = false
 			continue
 		}
-		switch key {
+		switch k.Name {
 		case cleanupPolicy:
 			c.Compact, c.Delete, _ = parseCleanupPolicy(v.Str)
 		case deleteRetention:
@@ -69,7 +69,7 @@ func StreamCleanup(args, definition table.Table) Cleanup {
 
 // SetsCompaction reports whether a policy definition has a key of log compaction.
 func SetsCompaction(definition table.Table) bool {
-	return slices.ContainsFunc(definition, func(f table.Field) bool { return slices.Contains(compactionKeys, f.Name) })
+	return sets(definition, queuekey.Compaction)
 }
 
 func parseCleanupPolicy(text string) (compact, remove, ok bool) {
@@ -86,13 +86,6 @@ func parseCleanupPolicy(text string) (compact, remove, ok bool) {
 	return compact, remove, true
 }
 
-func checkCleanupPolicy(v table.Value, all table.Table) string {
-	if _, _, ok := parseCleanupPolicy(v.Str); v.Kind == table.String && !ok {
-		return quote("must be 'delete', 'compact' or 'compact,delete'")
-	}
-	return checkString(v, all)
-}
-
 // parseRatio also accepts text, because the stream protocol and Kafka have no other type.
 func parseRatio(v table.Value) (ratio float64, ok bool) {
 	if n, isInt := v.AsInt(); isInt {
@@ -105,16 +98,4 @@ func parseRatio(v table.Value) (ratio float64, ok bool) {
 		ratio, ok = v.AsFloat()
 	}
 	return ratio, ok && ratio >= 0 && ratio <= 1
-}
-
-func checkRatio(v table.Value, _ table.Table) string {
-	if _, ok := parseRatio(v); !ok {
-		return quote("must be a number from 0 to 1")
-	}
-	return ""
-}
-
-// passes turns the check of an argument into that of a policy key.
-func passes(check func(table.Value, table.Table) string) func(table.Value) bool {
-	return func(v table.Value) bool { return check(v, nil) == "" }
 }

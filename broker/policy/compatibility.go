@@ -112,13 +112,18 @@ func (p *Policy) ifExtended() *Policy {
 	return p
 }
 
-// CheckNew adds to Parse the checks that a stored queue need not pass.
+// CheckNew adds to Parse the checks that a stored queue need not pass. A stream also needs CheckCleanup.
 func (c Compatibility) CheckNew(t Type, args table.Table, resource string) *Invalid {
 	i := slices.IndexFunc(args, isRetryArgument)
-	if c.Series == RabbitMQ42 || i < 0 || t == Quorum || t == Classic && c.Extensions {
+	retries := t == Quorum || t == Classic && c.Extensions
+	if c.Series != RabbitMQ42 && i >= 0 && !retries {
+		return invalid("invalid arg '%s' for %s of queue type %s", args[i].Name, resource, t.module())
+	}
+	if t == Stream {
 		return nil
 	}
-	return invalid("invalid arg '%s' for %s of queue type %s", args[i].Name, resource, t.module())
+	_, bad := checkNewArguments(t, args, resource)
+	return bad
 }
 
 // Equivalent is the function Equivalent with the arguments that only RabbitMQ 4.3 compares.
@@ -127,7 +132,7 @@ func (c Compatibility) Equivalent(current, received table.Table, resource string
 	if c.Series == RabbitMQ42 || typeOf(current) != Quorum {
 		return text, ok
 	}
-	for _, key := range []string{disconnectedTimeout, "consumer-timeout", retryType, retryMin, retryMax} {
+	for _, key := range []string{"consumer-disconnected-timeout", "consumer-timeout", retryType, retryMin, retryMax} {
 		if ok {
 			text, ok = EquivalentArg("x-"+key, current, received, resource)
 		}

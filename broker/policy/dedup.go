@@ -6,6 +6,7 @@ import (
 
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/dedup"
+	"github.com/firemq/firemq/internal/queuekey"
 )
 
 // De-duplication has the argument names of the plugin that RabbitMQ's users have for it, whose clients
@@ -64,8 +65,12 @@ func (d dedupSettings) with(p dedupSettings) dedupSettings {
 const pluginKey = "x-message-deduplication"
 
 func checkPluginKey(definition table.Table) error {
-	if v, ok := definition.Get(pluginKey); ok && !isBool(v) {
-		return invalid("%s is not a valid message deduplication value", term(v))
+	v, found := definition.Get(pluginKey)
+	if !found {
+		return nil
+	}
+	if complaint := checkPolicyValue(queuekey.Named(pluginKey), v); complaint != "" {
+		return &Invalid{Text: complaint}
 	}
 	return nil
 }
@@ -110,42 +115,17 @@ func loose(v table.Value) (int64, bool) {
 	return v.AsInt()
 }
 
-func checkSwitch(v table.Value, all table.Table) string {
-	if v.Kind == table.String && (isOn(v) || v.Str == "false" || v.Str == "False") {
+// checkDedupArgument accepts any option in a queue that does not deduplicate, where it means nothing.
+func checkDedupArgument(k *queuekey.Key, v table.Value, all table.Table) string {
+	if on, _ := all.Get("x-message-deduplication"); !isOn(on) && k.Name != "message-deduplication" {
 		return ""
 	}
-	return checkBool(v, all)
-}
-
-// checkCache makes a check for a number from 1 to most, in a queue that de-duplicates: for others the argument
-// means nothing.
-func checkCache(most int64) func(table.Value, table.Table) string {
-	return func(v table.Value, all table.Table) string {
-		if on, ok := all.Get("x-message-deduplication"); !ok || !isOn(on) {
-			return ""
-		}
-		n, ok := loose(v)
-		switch {
-		case !ok:
-			return quote("expected integer, got " + v.Kind.String())
-		case n < 1:
-			return fmt.Sprintf("{value_too_small,%d}", n)
-		case n > most:
-			return fmt.Sprintf("{value_too_large,%d}", n)
-		}
-		return ""
+	n, isNumber := loose(v)
+	switch {
+	case k.Value.Kind != queuekey.Integer || !isNumber:
+		return checkValue(k, v)
+	case n < k.Value.Min:
+		return fmt.Sprintf("{value_too_small,%d}", n)
 	}
-}
-
-func checkBy(v table.Value, all table.Table) string {
-	if on, ok := all.Get("x-message-deduplication"); !ok || !isOn(on) {
-		return ""
-	}
-	if reason := checkString(v, all); reason != "" {
-		return reason
-	}
-	if v.Str == "" {
-		return "empty_key"
-	}
-	return ""
+	return checkValue(k, table.IntValue(n))
 }

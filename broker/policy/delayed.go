@@ -1,9 +1,9 @@
 package policy
 
 import (
-	"slices"
-
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/dataformat"
+	"github.com/firemq/firemq/internal/queuekey"
 )
 
 // delayedRouting says when an x-delayed-message exchange routes a message. Its argument has the prefix "x-".
@@ -11,7 +11,7 @@ const delayedRouting = "delayed-routing"
 
 const routeWhenDue = "when-due"
 
-var isDelayedRouting = among([]string{"on-publish", routeWhenDue})
+func isDelayedRouting(v table.Value) bool { return accepts(queuekey.Named(delayedRouting).Value, v) }
 
 // RoutesWhenDue reports whether an x-delayed-message exchange holds delayed messages itself. Its
 // argument takes precedence over its policy.
@@ -36,8 +36,4 @@ func CheckDelayedRouting(args table.Table, delayedType bool, resource string) (f
 }
 
 // NeedsFormat10 reports whether the policy has a key that releases before that data format refuse.
-func (p *Policy) NeedsFormat10() bool {
-	return !p.rabbitMQ && slices.ContainsFunc(p.Definition, func(f table.Field) bool {
-		return isRetryKey(f) || isRetentionKey(f) || f.Name == delayedRouting || f.Name == disconnectedTimeout
-	})
-}
+func (p *Policy) NeedsFormat10() bool { return p.needsFormat(dataformat.RabbitMQ43) }

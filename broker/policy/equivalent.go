@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/queuekey"
 )
 
 // Equivalent compares the arguments of an existing queue with those of a new declare and gives
@@ -11,18 +12,17 @@ import (
 // declare that asks for no type is content with the one that the queue has.
 func Equivalent(current, received table.Table, resource string) (text string, ok bool) {
 	t := typeOf(current)
-	for i := range arguments {
-		a := &arguments[i]
-		switch {
-		case a.types&t == 0:
-		case a.key == "x-consumer-timeout": // RabbitMQ does not compare it; the first value stays
-		case a.key == "x-max-age" && standsForRetention(current, received):
-		case a.key == "x-queue-type":
-			if v, asked := received.Get(a.key); asked && (v.Kind != table.String || v.Str != t.String()) {
-				return inequivalent(a.key, resource, bare(v), "'"+t.String()+"'"), false
+	for _, k := range strictArguments {
+		switch name := k.ArgumentName(); {
+		case !t.has(k):
+		case name == "x-consumer-timeout": // RabbitMQ does not compare it; the first value stays
+		case name == "x-max-age" && standsForRetention(current, received):
+		case name == "x-queue-type":
+			if v, asked := received.Get(name); asked && (v.Kind != table.String || v.Str != t.String()) {
+				return inequivalent(name, resource, bare(v), "'"+t.String()+"'"), false
 			}
 		default:
-			if text, ok := EquivalentArg(a.key, current, received, resource); !ok {
+			if text, ok := EquivalentArg(name, current, received, resource); !ok {
 				return text, false
 			}
 		}
@@ -30,7 +30,7 @@ func Equivalent(current, received table.Table, resource string) (text string, ok
 	// Programs that were written for earlier releases omit these, also for a topic whose Kafka
 	// settings are now stored in them.
 	for _, f := range received {
-		if t != Stream || cleanupArgument(f.Name) == nil || sameLocalLimit(current, f) {
+		if k := queuekey.OfArgument(f.Name); k.Check != queuekey.WhenNew || !t.has(k) || sameLocalLimit(current, f) {
 			continue
 		}
 		if text, ok := EquivalentArg(f.Name, current, received, resource); !ok {

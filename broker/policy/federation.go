@@ -5,6 +5,7 @@ import (
 
 	"github.com/firemq/firemq/broker/pattern"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/queuekey"
 )
 
 // The policy keys that select the upstreams of a federated exchange or queue.
@@ -17,9 +18,7 @@ const (
 // InternalPurpose is the argument that marks the queue of a federation link on its upstream.
 const InternalPurpose = "x-internal-purpose"
 
-func isFederationKey(key string) bool {
-	return key == FederationUpstream || key == FederationSet || key == FederationPattern
-}
+func isFederationKey(key string) bool { return queuekey.Named(key).Feature == queuekey.Federation }
 
 // Federation returns the federation key of a policy definition and its value. key is empty if the
 // definition has none.
@@ -41,9 +40,8 @@ func checkFederation(definition table.Table) error {
 			continue
 		}
 		keys = append(keys, f.Name)
-		if f.Value.Kind != table.String {
-			kind := strings.ReplaceAll(f.Name, "-", " ")
-			return &Invalid{Text: term(f.Value) + " is not a valid " + kind + " name"}
+		if complaint := checkPolicyValue(queuekey.Named(f.Name), f.Value); complaint != "" {
+			return &Invalid{Text: complaint}
 		}
 		if f.Name != FederationPattern {
 			continue

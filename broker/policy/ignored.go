@@ -1,54 +1,33 @@
 package policy
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/queuekey"
 )
 
-const (
-	singleNode = "queues are not placed or replicated individually"
-	autoPaging = "the broker decides which messages stay in memory"
-	invalidAge = "requires a positive number with the unit Y, M, D, h, m or s"
-)
-
-// alwaysIgnored maps the keys that are accepted only for compatibility with RabbitMQ to the reason
-// why they have no effect. Arguments are listed without their "x-" prefix.
-var alwaysIgnored = map[string]string{
-	"max-in-memory-length":      autoPaging,
-	"max-in-memory-bytes":       autoPaging,
-	"queue-mode":                autoPaging,
-	"queue-version":             "there is one storage format",
-	"queue-master-locator":      singleNode,
-	"queue-leader-locator":      singleNode,
-	"quorum-initial-group-size": singleNode,
-	"target-group-size":         singleNode,
-	"stream-filter-size-bytes":  "streams store exact filter values",
-	"initial-cluster-size":      singleNode,
-	disconnectedTimeout:         "the consumers of a node that loses its leader are disconnected at once",
-}
+const invalidAge = "requires a positive number with the unit Y, M, D, h, m or s"
 
 // Keys returns the queue arguments and the policy keys that the broker validates.
 func Keys() (queueArguments, policyKeys []string) {
-	for _, a := range arguments {
-		if a.types&both != 0 {
-			queueArguments = append(queueArguments, a.key)
+	for _, k := range queuekey.All {
+		if k.Check != queuekey.Never && (Classic | Quorum).has(k) {
+			queueArguments = append(queueArguments, k.ArgumentName())
 		}
-	}
-	for _, s := range settings {
-		policyKeys = append(policyKeys, s.key)
+		if k.InPolicy(false) {
+			policyKeys = append(policyKeys, k.Name)
+		}
 	}
 	return queueArguments, policyKeys
 }
 
 // QueueArguments returns the arguments of all queue types.
 func QueueArguments() (names []string) {
-	for _, a := range slices.Concat(arguments, cleanupArguments) {
-		names = append(names, a.key)
-	}
-	for _, key := range []string{retryType, retryMin, retryMax, retryBackoff, retryJitter, disconnectedTimeout} {
-		names = append(names, "x-"+key)
+	for _, k := range queuekey.All {
+		if k.Argument != 0 {
+			names = append(names, k.ArgumentName())
+		}
 	}
 	return names
 }
@@ -56,13 +35,13 @@ func QueueArguments() (names []string) {
 // Ignored returns "key (reason)" for each key of the policy that has no effect on any object.
 func (p *Policy) Ignored() (list []string) {
 	for _, f := range p.Definition {
-		if reason := alwaysIgnored[f.Name]; reason != "" {
-			list = append(list, f.Name+" ("+reason+")")
+		if k := queuekey.Named(f.Name); k.Ignored != "" {
+			list = append(list, f.Name+" ("+k.Ignored+")")
 		} else if _, ok := ParseAge(f.Value.Str); f.Name == "max-age" && !ok {
 			list = append(list, f.Name+" ("+invalidAge+")")
-		} else if isLocalKey(f) && checkLocalLimit(f.Value, nil) != "" {
+		} else if k.Feature == queuekey.Offloading && checkValue(k, f.Value) != "" {
 			list = append(list, f.Name+" (invalid value)")
-		} else if p.rabbitMQ && isRetentionKey(f) {
+		} else if p.rabbitMQ && k.Feature == queuekey.Retention {
 			list = append(list, f.Name+" (the policy was imported from RabbitMQ; delete it and set it again)")
 		}
 	}
@@ -78,21 +57,24 @@ func (s *Settings) Ignored(args, definition table.Table) (list []string) {
 		}
 	}
 	for _, f := range args {
+		k := queuekey.OfArgument(f.Name)
 		switch key, reserved := strings.CutPrefix(f.Name, "x-"); {
 		case !reserved: // the application's own metadata
 		case key == "queue-leader-locator" && s.Type == Stream: // stream clients add it by default
 		case f.Name == InternalPurpose:
-		case cleanupArgument(f.Name) != nil:
-			add(f.Name, cleanupArgument(f.Name).whyIgnored(s.Type, f.Value, args))
 		case s.Type == Stream && strings.HasPrefix(f.Name, KafkaConfigPrefix): // Kafka clients read it back
-		case isRetryArgument(f):
-			add(f.Name, s.whyRetryIgnored(key, f.Value))
-		case argumentOf(f.Name) == nil && key != disconnectedTimeout:
+		case k.Feature == queuekey.Retry:
+			add(f.Name, s.whyRetryIgnored(k, f.Value))
+		case k.Argument == 0:
 			add(f.Name, "unknown argument")
+		case k.Check == queuekey.WhenNew && !s.Type.has(k):
+			add(f.Name, "applies only to "+typeNames(k))
+		case k.Check == queuekey.WhenNew && checkArgument(k, f.Value, args) != "":
+			add(f.Name, "invalid value")
 		case s.dedup.plugin && (key == "cache-size" || key == "cache-ttl"):
 			add(f.Name, "RabbitMQ's plugin ignores it on a queue; set the policy key "+key)
-		case alwaysIgnored[key] != "":
-			add(f.Name, alwaysIgnored[key])
+		case k.Ignored != "":
+			add(f.Name, k.Ignored)
 		default:
 			add(f.Name, s.missingPrerequisite(key, f.Value))
 		}
@@ -101,6 +83,17 @@ func (s *Settings) Ignored(args, definition table.Table) (list []string) {
 		add(f.Name, s.missingPrerequisite(f.Name, f.Value))
 	}
 	return list
+}
+
+// typeNames names the queue types that have an argument.
+func typeNames(k *queuekey.Key) string {
+	var names []string
+	for i, name := range []string{"classic queues", "quorum queues", "streams"} {
+		if (Classic << i).has(k) {
+			names = append(names, name)
+		}
+	}
+	return strings.Join(names, " and ")
 }
 
 func (s *Settings) missingPrerequisite(key string, v table.Value) string {

@@ -3,9 +3,9 @@ package policy
 import (
 	"math"
 	"slices"
-	"strings"
 
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/queuekey"
 )
 
 // KafkaConfigPrefix begins the arguments that hold a Kafka topic setting to report it, or to give it
@@ -16,12 +16,7 @@ const KafkaConfigPrefix = "x-kafka-config-"
 const DefaultTimestampAfter = 3600e3
 
 // compressionTypes has each codec at the index that is its number in a batch, plus one.
-var compressionTypes = []string{"producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"}
-
-var (
-	checkTimestampType   = oneOf(quote("must be CreateTime or LogAppendTime"), "CreateTime", "LogAppendTime")
-	checkCompressionType = oneOf(quote("must be one of "+strings.Join(compressionTypes, ", ")), compressionTypes...)
-)
+var compressionTypes = queuekey.Named("kafka-compression-type").Value.Choices
 
 // BatchRules are the arguments of a stream that apply only to the batches of Kafka producers.
 type BatchRules struct {

@@ -4,14 +4,16 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/dataformat"
+	"github.com/firemq/firemq/internal/queuekey"
 )
 
 // The policy keys of tiered storage. The stream arguments have the prefix "x-". Earlier releases stored
 // any value in an argument or an imported policy, so an invalid one is possible, and has no effect.
+// They stored the stream protocol's unknown arguments as text.
 const (
 	localBytes = "local-retention-bytes"
 	localAge   = "local-retention-ms"
@@ -19,33 +21,17 @@ const (
 
 const kafkaRemoteStorage = KafkaConfigPrefix + "remote.storage.enable"
 
-func isLocalKey(f table.Field) bool { return f.Name == localBytes || f.Name == localAge }
-
-func isLocalArgument(f table.Field) bool { return f.Name == "x-"+localBytes || f.Name == "x-"+localAge }
+func isLocalArgument(f table.Field) bool {
+	return queuekey.OfArgument(f.Name).Feature == queuekey.Offloading
+}
 
 // SetsOffloading reports whether the policy has a key of tiered storage. p may be nil.
 func (p *Policy) SetsOffloading() bool {
-	return p != nil && slices.ContainsFunc(p.Definition, isLocalKey)
+	return p != nil && sets(p.Definition, queuekey.Offloading)
 }
 
 // NeedsFormat11 reports whether the policy has a key that releases before that data format refuse.
-func (p *Policy) NeedsFormat11() bool { return !p.rabbitMQ && p.SetsOffloading() }
-
-// parseLimit also accepts text, in which earlier releases stored the stream protocol's unknown arguments.
-func parseLimit(v table.Value) (limit int64, ok bool) {
-	if v.Kind != table.String {
-		return v.AsInt()
-	}
-	limit, err := strconv.ParseInt(v.Str, 10, 64)
-	return limit, err == nil
-}
-
-func checkLocalLimit(v table.Value, all table.Table) string {
-	if limit, ok := parseLimit(v); ok && limit >= 0 {
-		return ""
-	}
-	return checkNatural(v, all)
-}
+func (p *Policy) NeedsFormat11() bool { return p.needsFormat(dataformat.Offloading) }
 
 // sameLocalLimit reports whether a received argument has the stream's value, in any type.
 func sameLocalLimit(current table.Table, received table.Field) bool {
@@ -80,7 +66,7 @@ func StreamOffloading(args table.Table, user, operator *Policy) Offloading {
 func (o *Offloading) lower(t table.Table, prefix string) {
 	apply := func(key string, limit *int64) {
 		v, _ := t.Get(prefix + key)
-		if n, ok := parseLimit(v); ok && n >= 0 {
+		if n, ok := loose(v); ok && n >= 0 {
 			*limit = int64(min(uint64(*limit), uint64(n))) // negative is unlimited
 			o.Enabled, o.Suspended = true, false
 		}
@@ -91,7 +77,7 @@ func (o *Offloading) lower(t table.Table, prefix string) {
 
 func (o *Offloading) applyTopicSetting(f table.Field) {
 	setLimit := func(limit *int64) {
-		if n, ok := parseLimit(f.Value); ok {
+		if n, ok := loose(f.Value); ok {
 			*limit = n
 		}
 	}
@@ -117,7 +103,7 @@ func OffloadingKeys(args, definition table.Table) (keys []string) {
 		}
 	}
 	for _, f := range definition {
-		if isLocalKey(f) {
+		if queuekey.Named(f.Name).Feature == queuekey.Offloading {
 			keys = append(keys, f.Name)
 		}
 	}
@@ -149,7 +135,8 @@ func CheckOffloading(args, definition table.Table, hasBucket bool) error {
 		return nil
 	}
 	for _, f := range slices.Concat(args, definition) {
-		if f.Name != kafkaRemoteStorage && slices.Contains(keys, f.Name) && checkLocalLimit(f.Value, nil) != "" {
+		k := queuekey.Named(strings.TrimPrefix(f.Name, "x-"))
+		if k.Feature == queuekey.Offloading && slices.Contains(keys, f.Name) && checkValue(k, f.Value) != "" {
 			return fmt.Errorf("%s must be an integer of at least 0", f.Name)
 		}
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/firemq/firemq/broker/pattern"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/dedup"
+	"github.com/firemq/firemq/internal/queuekey"
 )
 
 // Target is what a policy can apply to; targets add up.
@@ -20,7 +20,7 @@ const (
 	ClassicQueues = Target(Classic)
 	QuorumQueues  = Target(Quorum)
 	streams       = Target(Stream)
-	Exchanges     = Target(1 << 3)
+	Exchanges     = Target(queuekey.Exchange)
 )
 
 // targets are the values of apply-to.
@@ -48,99 +48,7 @@ type Policy struct {
 	rabbitMQ bool // see FromRabbitMQ
 }
 
-// setting is one key of a policy definition.
-type setting struct {
-	key      string
-	targets  Target // to which a policy with this key can apply
-	operator bool   // operator policies have it too
-	good     func(v table.Value) bool
-	name     string // "... is not a valid <name>"
-}
-
-const (
-	queues     = ClassicQueues | QuorumQueues
-	everything = queues | streams | Exchanges
-)
-
-const disconnectedTimeout = "consumer-disconnected-timeout"
-
-var settings = []setting{
-	{"expires", queues | Exchanges, true, atLeast(1), "queue expiry"},
-	{"message-ttl", queues | Exchanges, true, atLeast(0), "message TTL"},
-	{"max-length", queues | Exchanges, true, atLeast(0), "maximum length"},
-	{"max-length-bytes", everything, true, atLeast(0), "maximum length in bytes"},
-	{"overflow", queues | Exchanges, true, among(overflows), "overflow value"},
-	{"dead-letter-exchange", queues | Exchanges, false, isString, "dead letter exchange name"},
-	{"dead-letter-routing-key", queues | Exchanges, false, isString, "dead letter routing key"},
-	{"dead-letter-strategy", QuorumQueues | Exchanges, false, among(strategies), "dead letter strategy"},
-	{"delivery-limit", queues | Exchanges, true, table.Value.IsInt, "delivery limit"},
-	{"max-in-memory-length", QuorumQueues | Exchanges, true, atLeast(0), "maximum memory in bytes"},
-	{"max-in-memory-bytes", QuorumQueues | Exchanges, true, atLeast(0), "maximum memory in bytes"},
-	{"target-group-size", QuorumQueues | Exchanges, true, atLeast(1), "target group size"},
-	{"consumer-timeout", queues | Exchanges, false, atLeast(0), "consumer timeout"},
-	{disconnectedTimeout, everything, false, atLeast(0), "consumer disconnected timeout"},
-	{retryType, everything, true, anyValue, ""}, // see checkRetry
-	{retryMin, everything, true, anyValue, ""},
-	{retryMax, everything, true, anyValue, ""},
-	{retryBackoff, everything, true, anyValue, ""},
-	{retryJitter, everything, true, anyValue, ""},
-	{delayedRouting, everything, false, isDelayedRouting, "delayed routing: use on-publish or when-due"},
-	{"message-deduplication", queues | Exchanges, false, isBool, "message deduplication value"},
-	{pluginKey, everything, false, anyValue, ""}, // see checkPluginKey
-	{"cache-size", queues | Exchanges, false, between(1, dedup.MaxSize), "cache size"},
-	{"cache-ttl", queues | Exchanges, false, between(1, MaxTTL), "cache TTL"},
-	{"deduplication-by", queues | Exchanges, false, isName, "deduplication key"},
-	{"expire-anywhere", queues | Exchanges, false, isBool, "expire-anywhere value"},
-	{"queue-mode", ClassicQueues | Exchanges, false, among(modes), "queue-mode value"},
-	{"queue-version", ClassicQueues | Exchanges, true, oneOrTwo, "queue-version value"},
-	{"queue-master-locator", ClassicQueues | Exchanges, false, isString, "queue master locator"},
-	{"queue-leader-locator", everything, false, among(leaderLocators), "queue leader locator value"},
-	{"max-age", streams | Exchanges, false, isString, "max age"},
-	{"stream-max-segment-size-bytes", streams | Exchanges, false, atLeast(0), "segment size"},
-	{"stream-filter-size-bytes", streams | Exchanges, false, atLeast(0), "filter size"},
-	{retention, streams, false, atLeast(0), "retention time"},
-	{segmentAge, streams, false, atLeast(1), "segment time"},
-	{cleanupPolicy, streams, false, passes(checkCleanupPolicy), "cleanup policy"},
-	{deleteRetention, streams, false, atLeast(0), "tombstone retention"},
-	{minCompactionLag, streams, false, atLeast(0), "minimum compaction lag"},
-	{maxCompactionLag, streams, false, atLeast(1), "maximum compaction lag"},
-	{minDirtyRatio, streams, false, passes(checkRatio), "dirty ratio"},
-	{localBytes, streams, true, atLeast(0), "local retention size"},
-	{localAge, streams, true, atLeast(0), "local retention time"},
-	{"initial-cluster-size", streams | Exchanges, false, atLeast(1), "cluster size"},
-	{"alternate-exchange", everything, false, isString, "alternate exchange name"},
-	{FederationUpstream, everything, false, anyValue, ""}, // see checkFederation
-	{FederationSet, everything, false, anyValue, ""},
-	{FederationPattern, everything, false, anyValue, ""},
-}
-
-func atLeast(least int64) func(table.Value) bool {
-	return func(v table.Value) bool {
-		n, ok := v.AsInt()
-		return ok && n >= least
-	}
-}
-
-func between(least, most int64) func(table.Value) bool {
-	return func(v table.Value) bool {
-		n, ok := v.AsInt()
-		return ok && n >= least && n <= most
-	}
-}
-
-func anyValue(table.Value) bool { return true }
-
-func isBool(v table.Value) bool { return v.Kind == table.Bool }
-
-func isName(v table.Value) bool { return v.Kind == table.String && v.Str != "" }
-
-func among(values []string) func(table.Value) bool {
-	return func(v table.Value) bool { return v.Kind == table.String && slices.Contains(values, v.Str) }
-}
-
-func isString(v table.Value) bool { return v.Kind == table.String }
-
-func oneOrTwo(v table.Value) bool { return v.IsInt() && (v.Num == 1 || v.Num == 2) }
+const everything = ClassicQueues | QuorumQueues | streams | Exchanges
 
 // New checks the four fields of a policy, as they came with their types, and makes it. A priority with a
 // fraction is cut. The error has one line for each complaint, as RabbitMQ prints them after
@@ -193,17 +101,17 @@ func build(name string, patternField, definition, priority, applyTo table.Value,
 	imported = imported || p.rabbitMQ
 	p.fits = everything
 	for _, f := range p.Definition {
-		if imported && (f.Name == "queue-version" || f.Name == "stream-filter-size-bytes" || isRetentionKey(f) || isLocalKey(f)) {
+		k := queuekey.Named(f.Name)
+		if imported && (k.Import == queuekey.AnyType || k.Import == queuekey.Unchecked) {
 			p.rabbitMQ = true // there, these keys do not restrict the queue type
 			continue
 		}
-		s := settingOf(f.Name, operator)
-		if s != nil {
-			p.fits &= s.targets
+		if k.InPolicy(operator) {
+			p.fits &= Target(k.Policy)
 		} else if strings.HasPrefix(f.Name, "ha-") {
 			p.fits &= ClassicQueues | Exchanges
 		}
-		p.rabbitMQ = p.rabbitMQ || imported && (s == nil || f.Name == "delivery-limit" || isRetryKey(f))
+		p.rabbitMQ = p.rabbitMQ || imported && (!k.InPolicy(operator) || k.Import == queuekey.NotClassic)
 	}
 	return p, nil
 }
@@ -214,7 +122,17 @@ func Make(name, pattern string, definition table.Table, priority int64, applyTo 
 }
 
 // Known says whether a definition may have that key.
-func Known(key string, operator bool) bool { return settingOf(key, operator) != nil }
+func Known(key string, operator bool) bool { return queuekey.Named(key).InPolicy(operator) }
+
+// sets reports whether a definition has a key of the feature.
+func sets(definition table.Table, feature queuekey.Feature) bool {
+	return slices.ContainsFunc(definition, func(f table.Field) bool { return queuekey.Named(f.Name).Feature == feature })
+}
+
+// needsFormat reports whether the policy has a key that came with the data format.
+func (p *Policy) needsFormat(format int) bool {
+	return !p.rabbitMQ && slices.ContainsFunc(p.Definition, func(f table.Field) bool { return queuekey.Named(f.Name).Format == format })
+}
 
 // checkDefinition finds the first fault: a known key with a bad value before the unknown keys.
 func checkDefinition(v table.Value, operator, allowUnknown bool) string {
@@ -230,11 +148,12 @@ func checkDefinition(v table.Value, operator, allowUnknown bool) string {
 		if slices.ContainsFunc(v.Table[:i], func(g table.Field) bool { return g.Name == f.Name }) {
 			twice = append(twice, binary(f.Name))
 		}
-		switch s := settingOf(f.Name, operator); {
-		case s == nil || allowUnknown && (isRetentionKey(f) || isLocalKey(f)):
+		switch k := queuekey.Named(f.Name); {
+		case !k.InPolicy(operator) || allowUnknown && k.Import == queuekey.Unchecked:
 			unknown = append(unknown, "{"+binary(f.Name)+","+term(f.Value)+"}")
-		case !s.good(f.Value) && complaint == "":
-			complaint = term(f.Value) + " is not a valid " + s.name
+		case k.Feature == queuekey.Retry, k.Feature == queuekey.Federation, f.Name == pluginKey: // see validated
+		case complaint == "":
+			complaint = checkPolicyValue(k, f.Value)
 		}
 	}
 	switch {
@@ -246,15 +165,6 @@ func checkDefinition(v table.Value, operator, allowUnknown bool) string {
 		return "[" + strings.Join(unknown, ",") + "] are not recognised policy settings"
 	}
 	return ""
-}
-
-func settingOf(key string, operator bool) *setting {
-	for i := range settings {
-		if s := &settings[i]; s.key == key && (s.operator || !operator) {
-			return s
-		}
-	}
-	return nil
 }
 
 // Applies says whether p applies to the object of that name and kind, one Target. A policy with a
@@ -282,11 +192,12 @@ func Effective(user, operator *Policy) table.Table {
 			if operator.rabbitMQ && !Known(f.Name, true) {
 				continue
 			}
+			rule := queuekey.Named(f.Name).Operator
 			n, isInt := f.Value.AsInt()
-			if have, ok := def.Get(f.Name); ok && isInt && f.Name != "queue-version" {
+			if have, ok := def.Get(f.Name); ok && isInt && rule != queuekey.Override {
 				m, ok := have.AsInt()
 				lower := uint64(m) <= uint64(n) // negative is unlimited
-				if ok && lower != (f.Name == retryMin) {
+				if ok && lower != (rule == queuekey.Floor) {
 					continue
 				}
 			}

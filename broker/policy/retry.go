@@ -3,10 +3,10 @@ package policy
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/queuekey"
 )
 
 // The keys of delayed retry. Arguments have the prefix "x-". RabbitMQ lacks the last two.
@@ -22,27 +22,20 @@ const (
 // defaultExponentialMax applies to an exponential backoff without a maximum: one hour, in ms.
 const defaultExponentialMax = 3_600_000
 
-// retryKey describes the valid values of a key.
-type retryKey struct {
-	good       func(table.Value) bool
-	name, want string
-}
-
-// retryKeys is apart from the tables of arguments and settings, because invalid values have to be
-// tolerated: RabbitMQ accepts them as arguments, and earlier releases stored them unchecked.
-var retryKeys = map[string]retryKey{
-	retryType:    {among([]string{"all", "failed", "returned", "disabled"}), "type", "one of: all, failed, returned, disabled"},
-	retryMin:     {atLeast(1), "minimum delay", "a positive integer"},
-	retryMax:     {atLeast(1), "maximum delay", "a positive integer"},
-	retryBackoff: {among([]string{"linear", "exponential"}), "backoff", "one of: linear, exponential"},
-	retryJitter:  {between(0, 100), "jitter", "an integer percentage from 0 to 100"},
-}
-
-func isRetryKey(f table.Field) bool { return retryKeys[f.Name].good != nil }
-
 func isRetryArgument(f table.Field) bool {
-	key, reserved := strings.CutPrefix(f.Name, "x-")
-	return reserved && retryKeys[key].good != nil
+	return queuekey.OfArgument(f.Name).Feature == queuekey.Retry
+}
+
+// retryValues describes the valid values of a key. Invalid ones have to be tolerated: RabbitMQ accepts
+// them as arguments, and earlier releases stored them unchecked.
+func retryValues(k *queuekey.Key) string {
+	switch {
+	case k.Value.Kind == queuekey.Choice:
+		return "one of: " + strings.Join(k.Value.Choices, ", ")
+	case k.Name == retryJitter:
+		return "an integer percentage from 0 to 100"
+	}
+	return "a positive integer"
 }
 
 // Retry says how long a requeued message waits. It is immutable, and nil is valid: no delay.
@@ -55,7 +48,7 @@ type Retry struct {
 func (r *Retry) with(keys table.Table, prefix string) *Retry {
 	for _, f := range keys {
 		key, ok := strings.CutPrefix(f.Name, prefix)
-		if good := retryKeys[key].good; !ok || good == nil || !good(f.Value) {
+		if k := queuekey.Named(key); !ok || k.Feature != queuekey.Retry || !accepts(k.Value, f.Value) {
 			continue
 		}
 		r = new(*cmp.Or(r, new(Retry)))
@@ -121,8 +114,8 @@ func (r *Retry) String() string {
 // checkRetry validates the keys of a new policy.
 func checkRetry(definition table.Table) error {
 	for _, f := range definition {
-		if key := retryKeys[f.Name]; key.good != nil && !key.good(f.Value) {
-			return invalid("%s is not a valid delayed retry %s. Must be %s", term(f.Value), key.name, key.want)
+		if k := queuekey.Named(f.Name); k.Feature == queuekey.Retry && !accepts(k.Value, f.Value) {
+			return invalid("%s. Must be %s", checkPolicyValue(k, f.Value), retryValues(k))
 		}
 	}
 	switch r := new(Retry).with(definition, ""); {
@@ -135,13 +128,13 @@ func checkRetry(definition table.Table) error {
 }
 
 // whyRetryIgnored returns the reason why an argument of delayed retry has no effect, or "".
-func (s *Settings) whyRetryIgnored(key string, v table.Value) string {
+func (s *Settings) whyRetryIgnored(k *queuekey.Key, v table.Value) string {
 	switch {
-	case !retryKeys[key].good(v):
-		return "must be " + retryKeys[key].want
+	case !accepts(k.Value, v):
+		return "must be " + retryValues(k)
 	case s.Type == Stream:
 		return "a stream does not requeue messages"
-	case s.Retry == nil, key == retryBackoff && s.Retry.backoff == "", key == retryJitter && s.Retry.jitter == 0 && v.Num != 0:
+	case s.Retry == nil, k.Name == retryBackoff && s.Retry.backoff == "", k.Name == retryJitter && s.Retry.jitter == 0 && v.Num != 0:
 		return "requires extensions, unless a policy has replaced it"
 	case !s.Retry.Enabled() && s.Retry.kind != "disabled":
 		return "requires " + retryType + " and " + retryMin
@@ -151,5 +144,5 @@ func (s *Settings) whyRetryIgnored(key string, v table.Value) string {
 
 // RetriesClassicQueues reports whether FireMQ's extension would apply p's delayed retry to classic queues.
 func (p *Policy) RetriesClassicQueues() bool {
-	return p.targets&p.fits&ClassicQueues != 0 && slices.ContainsFunc(p.Definition, isRetryKey)
+	return p.targets&p.fits&ClassicQueues != 0 && sets(p.Definition, queuekey.Retry)
 }

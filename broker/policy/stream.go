@@ -7,9 +7,6 @@ import (
 	"github.com/firemq/firemq/frames/table"
 )
 
-// maxSegmentBytes is RabbitMQ's limit for x-stream-max-segment-size-bytes.
-const maxSegmentBytes = 3_000_000_000
-
 var ageUnits = map[byte]int64{'s': 1e3, 'm': 60e3, 'h': 3600e3, 'D': 86400e3, 'M': 30 * 86400e3, 'Y': 365 * 86400e3}
 
 // ParseAge converts a positive number with the unit Y, M, D, h, m or s to milliseconds.
@@ -23,27 +20,6 @@ func ParseAge(s string) (ms int64, ok bool) {
 		return 0, false
 	}
 	return min(int64(n), math.MaxInt64/unit) * unit, true
-}
-
-func checkAge(v table.Value, all table.Table) string {
-	if _, ok := ParseAge(v.Str); v.Kind == table.String && !ok {
-		return "invalid_max_age"
-	}
-	return checkString(v, all)
-}
-
-func checkSegmentSize(v table.Value, all table.Table) string {
-	if n, _ := v.AsInt(); n > maxSegmentBytes {
-		return quote("exceeds the maximum of " + strconv.FormatInt(maxSegmentBytes, 10))
-	}
-	return checkNatural(v, all)
-}
-
-func checkFilterSize(v table.Value, all table.Table) string {
-	if v.IsInt() && !between(16, 255)(v) {
-		return quote("must be between 16 and 255")
-	}
-	return checkInt(v, all)
 }
 
 // StreamLimits returns a stream's maximum age in ms and its segment size, each 0 if unset. If both

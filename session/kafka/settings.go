@@ -14,6 +14,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/policy"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
+	"github.com/firemq/firemq/internal/queuekey"
 )
 
 // A topic's settings are arguments of each of its streams, in the form of broker.Conn.CreateStream.
@@ -26,11 +27,7 @@ type setting struct {
 	syntax  syntax
 
 	// argument implements the setting. Without one, a value is only stored and reported, except in tiered.go.
-	argument string
-	// released means that all nodes know the argument during a rolling upgrade.
-	released bool
-	// inRabbitMQ means that the argument is one of RabbitMQ's; see reported.
-	inRabbitMQ bool
+	argument string // set by withArguments
 	// unsupported explains why only the default is accepted.
 	unsupported string
 }
@@ -56,16 +53,16 @@ const (
 )
 
 // settings is sorted by name.
-var settings = []setting{
-	{name: cleanupPolicy, synonym: "log.cleanup.policy", initial: "delete", syntax: policyList, argument: "cleanup-policy"},
+var settings = withArguments([]setting{
+	{name: cleanupPolicy, synonym: "log.cleanup.policy", initial: "delete", syntax: policyList},
 	{name: "compression.gzip.level", synonym: "compression.gzip.level", initial: "-1", syntax: gzipLevel},
 	{name: "compression.lz4.level", synonym: "compression.lz4.level", initial: "9", syntax: intWithin(1, 17)},
 	{
-		name: "compression.type", synonym: "compression.type", initial: "producer", argument: "kafka-compression-type",
-		syntax: oneOf("producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"),
+		name: "compression.type", synonym: "compression.type", initial: "producer",
+		syntax: oneOf(queuekey.OfKafka("compression.type").Value.Choices...),
 	},
 	{name: "compression.zstd.level", synonym: "compression.zstd.level", initial: "3", syntax: intWithin(-131072, 22)},
-	{name: "delete.retention.ms", synonym: "log.cleaner.delete.retention.ms", initial: "86400000", syntax: longFrom(0), argument: "delete-retention-ms"},
+	{name: "delete.retention.ms", synonym: "log.cleaner.delete.retention.ms", initial: "86400000", syntax: longFrom(0)},
 	{name: "errors.deadletterqueue.group.enable", initial: "false", syntax: boolean, unsupported: "FireMQ does not support share groups"},
 	{name: "file.delete.delay.ms", synonym: "log.segment.delete.delay.ms", initial: "60000", syntax: longFrom(0)},
 	{name: "flush.messages", synonym: "log.flush.interval.messages", initial: "1", syntax: longFrom(1)},
@@ -75,26 +72,26 @@ var settings = []setting{
 	{name: "leader.replication.throttled.replicas", syntax: replicaList},
 	{name: localBytes, synonym: "log.local.retention.bytes", initial: "-2", syntax: longFrom(-2)},
 	{name: localMillis, synonym: "log.local.retention.ms", initial: "-2", syntax: longFrom(-2)},
-	{name: maxLag, synonym: "log.cleaner.max.compaction.lag.ms", initial: unlimited, syntax: longFrom(1), argument: "max-compaction-lag-ms"},
+	{name: maxLag, synonym: "log.cleaner.max.compaction.lag.ms", initial: unlimited, syntax: longFrom(1)},
 	{
 		name: "max.decompressed.message.bytes", synonym: "max.decompressed.message.bytes", initial: strconv.Itoa(maxRecord),
-		syntax: intWithin(1, maxRecord), argument: "kafka-max-decompressed-bytes",
+		syntax: intWithin(1, maxRecord),
 	},
-	{name: maxMessageBytes, synonym: "message.max.bytes", syntax: intWithin(0, math.MaxInt32), argument: "kafka-max-message-bytes", released: true},
+	{name: maxMessageBytes, synonym: "message.max.bytes", syntax: intWithin(0, math.MaxInt32)},
 	{
 		name: "message.timestamp.after.max.ms", synonym: "log.message.timestamp.after.max.ms", initial: "3600000",
-		syntax: longFrom(0), argument: "kafka-timestamp-after-max-ms",
+		syntax: longFrom(0),
 	},
 	{
 		name: "message.timestamp.before.max.ms", synonym: "log.message.timestamp.before.max.ms", initial: unlimited,
-		syntax: longFrom(0), argument: "kafka-timestamp-before-max-ms",
+		syntax: longFrom(0),
 	},
 	{
 		name: "message.timestamp.type", synonym: "log.message.timestamp.type", initial: "CreateTime",
-		syntax: oneOf("CreateTime", "LogAppendTime"), argument: "kafka-timestamp-type",
+		syntax: oneOf(queuekey.OfKafka("message.timestamp.type").Value.Choices...),
 	},
-	{name: "min.cleanable.dirty.ratio", synonym: "log.cleaner.min.cleanable.ratio", initial: "0.5", syntax: ratio, argument: "min-cleanable-dirty-ratio"},
-	{name: minLag, synonym: "log.cleaner.min.compaction.lag.ms", initial: "0", syntax: longFrom(0), argument: "min-compaction-lag-ms"},
+	{name: "min.cleanable.dirty.ratio", synonym: "log.cleaner.min.cleanable.ratio", initial: "0.5", syntax: ratio},
+	{name: minLag, synonym: "log.cleaner.min.compaction.lag.ms", initial: "0", syntax: longFrom(0)},
 	{name: minInSync, synonym: minInSync, syntax: intWithin(1, math.MaxInt32)},
 	{name: "preallocate", synonym: "log.preallocate", initial: "false", syntax: boolean},
 	{name: "remote.copy.lag.bytes", synonym: "log.remote.copy.lag.bytes", initial: "-1", syntax: longFrom(-1)},
@@ -102,17 +99,24 @@ var settings = []setting{
 	{name: copyDisable, initial: "false", syntax: boolean},
 	{name: deleteOnDisable, initial: "false", syntax: boolean},
 	{name: remoteStorage, initial: "false", syntax: boolean},
-	{name: "retention.bytes", synonym: "log.retention.bytes", initial: "-1", syntax: longFrom(math.MinInt64), argument: "max-length-bytes", released: true, inRabbitMQ: true},
-	{name: retentionMillis, synonym: "log.retention.ms", initial: "-1", syntax: longFrom(-1), argument: "retention-ms"},
+	{name: "retention.bytes", synonym: "log.retention.bytes", initial: "-1", syntax: longFrom(math.MinInt64)},
+	{name: retentionMillis, synonym: "log.retention.ms", initial: "-1", syntax: longFrom(-1)},
 	// Kafka's minimum is 1 MiB, but released builds accept less.
-	{name: "segment.bytes", synonym: "log.segment.bytes", initial: "67108864", syntax: intWithin(1, math.MaxInt32), argument: "stream-max-segment-size-bytes", released: true, inRabbitMQ: true},
+	{name: "segment.bytes", synonym: "log.segment.bytes", initial: "67108864", syntax: intWithin(1, math.MaxInt32)},
 	{name: "segment.index.bytes", synonym: "log.index.size.max.bytes", initial: "10485760", syntax: intWithin(4, math.MaxInt32)},
 	{name: "segment.jitter.ms", synonym: "log.roll.jitter.ms", initial: "0", syntax: longFrom(0)},
-	{name: segmentMillis, synonym: "log.roll.ms", initial: unlimited, syntax: longFrom(1), argument: "segment-ms"},
+	{name: segmentMillis, synonym: "log.roll.ms", initial: unlimited, syntax: longFrom(1)},
 	{
 		name: "unclean.leader.election.enable", synonym: "unclean.leader.election.enable", initial: "false", syntax: boolean,
 		unsupported: "a cluster elects only a node that has all confirmed records",
 	},
+})
+
+func withArguments(list []setting) []setting {
+	for i := range list {
+		list[i].argument = queuekey.OfKafka(list[i].name).Name
+	}
+	return list
 }
 
 func findSetting(name string) *setting {
@@ -256,13 +260,15 @@ func (s *Session) setArguments(arguments map[string]string, c *setting, value st
 	if c.name == retentionMillis {
 		arguments[maxAge] = ""
 	}
+	key := queuekey.OfKafka(c.name)
+	released := key.Check == queuekey.Always // all nodes know the argument during a rolling upgrade
 	switch n, _ := strconv.ParseInt(value, 10, 64); {
 	case value == "":
 	case c.argument == "" || n < 0: // the absence of a limit has no argument
 		arguments[c.reported()] = value
-	case c.released || s.b.CheckTopicSettings() == nil:
+	case released || s.b.CheckTopicSettings() == nil:
 		arguments[c.argument] = value
-		if c.inRabbitMQ {
+		if key.Merge == queuekey.LowerWins { // see reported
 			arguments[c.reported()] = value
 		}
 	case c.name == retentionMillis: // rounded up, so that nothing is deleted early

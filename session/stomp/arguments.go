@@ -6,26 +6,29 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/table"
-	wire "github.com/firemq/firemq/internal/frames/stomp"
+	"github.com/firemq/firemq/internal/queuekey"
 	"github.com/firemq/firemq/session/internal/endpoint"
+	wire "github.com/firemq/firemq/internal/frames/stomp"
 )
 
 // queueArguments and consumerArguments are the headers that become arguments, with their types.
 var (
-	queueArguments = map[string]table.Kind{
-		"x-dead-letter-exchange": table.String, "x-dead-letter-routing-key": table.String,
-		"x-overflow": table.String, "x-queue-type": table.String, "x-max-age": table.String,
-		"x-expires": table.Int64, "x-message-ttl": table.Int64, "x-max-priority": table.Int64,
-		"x-max-length": table.Int64, "x-max-length-bytes": table.Int64, "x-delivery-limit": table.Int64,
-		"x-stream-max-segment-size-bytes": table.Int64, "x-stream-filter-size-bytes": table.Int64,
-		"x-local-retention-bytes": table.Int64, "x-local-retention-ms": table.Int64,
-		"x-single-active-consumer": table.Bool,
-	}
+	queueArguments    = queueArgumentKinds()
 	consumerArguments = map[string]table.Kind{
 		"x-priority": table.Int64, "x-stream-offset": table.String,
 		"x-stream-filter": table.Array, "x-stream-match-unfiltered": table.Bool,
 	}
 )
+
+func queueArgumentKinds() map[string]table.Kind {
+	kinds := map[string]table.Kind{}
+	for _, k := range queuekey.All {
+		if k.STOMP {
+			kinds[k.ArgumentName()] = k.Value.WireKind()
+		}
+	}
+	return kinds
+}
 
 func arguments(f *wire.Frame, kinds map[string]table.Kind) (args table.Table, err error) {
 	for _, h := range f.Headers {

@@ -12,6 +12,7 @@ import (
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/internal/moves"
+	"github.com/firemq/firemq/internal/queuekey"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -23,16 +24,10 @@ type sourceQueue struct {
 	Arguments         any  // an object, which RabbitMQ can write as [] if it is empty
 }
 
-// lossArguments decide whether a queue keeps a message. FireMQ need not accept a source's others.
-var lossArguments = []string{
-	"x-message-ttl", "x-expires", "x-max-length", "x-max-length-bytes", "x-overflow", "x-delivery-limit",
-	"x-dead-letter-exchange", "x-dead-letter-routing-key", "x-message-deduplication",
-}
-
 // sourceSettings are those of a queue on the source.
 type sourceSettings struct {
 	policy.Settings                // with its policies
-	arguments       map[string]any // its type and lossArguments
+	arguments       map[string]any // its type, and those that decide whether it keeps a message
 	ownTTL          int64          // of the argument, which unlike a policy covers every message
 }
 
@@ -74,7 +69,7 @@ func (s *migrationSource) settingsOf(q sourceQueue) (sourceSettings, error) {
 	}
 	declared, _ := q.Arguments.(map[string]any)
 	for name, value := range declared {
-		if slices.Contains(lossArguments, name) {
+		if queuekey.OfArgument(name).Loss { // FireMQ need not accept a source's other arguments
 			arguments[name] = value
 		}
 	}
