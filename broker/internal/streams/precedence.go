@@ -8,6 +8,7 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/queuekey"
 )
 
 // RabbitMQ applies the lower of an argument and a policy. In Kafka, a topic's setting replaces the
@@ -17,7 +18,11 @@ import (
 // kafkaLimits has the topic settings that are stored in RabbitMQ's arguments. A second argument, with
 // policy.KafkaConfigPrefix and the setting's name, says that a Kafka client has set the limit or its
 // absence.
-var kafkaLimits = map[string]string{maxAge: "retention.ms", maxBytes: "retention.bytes", segmentBytes: "segment.bytes"}
+var kafkaLimits = map[string]string{
+	maxAge:       queuekey.Named(retention).Kafka,
+	maxBytes:     queuekey.Named(maxBytes).Kafka,
+	segmentBytes: queuekey.Named(segmentBytes).Kafka,
+}
 
 // setByKafka reports whether the limit with a key in kafkaLimits is a topic setting.
 func (d *Declaration) setByKafka(key string) bool {

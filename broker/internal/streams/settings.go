@@ -12,6 +12,7 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/dataformat"
+	"github.com/firemq/firemq/internal/queuekey"
 )
 
 // Keys of arguments and policies. Here, as in the stream protocol, an argument lacks its prefix "x-".
@@ -24,17 +25,11 @@ const (
 	maxBatch     = "kafka-max-message-bytes"
 )
 
-var numericArguments = []string{
-	maxBytes, segmentBytes, retention, segmentAge, maxBatch, "stream-filter-size-bytes", "initial-cluster-size",
-	"kafka-max-decompressed-bytes", "kafka-timestamp-before-max-ms", "kafka-timestamp-after-max-ms",
-	"delete-retention-ms", "min-compaction-lag-ms", "max-compaction-lag-ms", "local-retention-bytes", "local-retention-ms",
-}
-
 // ParseArgument converts an argument in the form of the stream protocol.
 func ParseArgument(key, text string) table.Field {
 	value := table.StringValue(text)
 	n, err := strconv.ParseInt(text, 10, 64)
-	if err == nil && slices.Contains(numericArguments, key) {
+	if k := queuekey.Named(key); err == nil && k.Argument&queuekey.Stream != 0 && k.Value.Kind == queuekey.Integer {
 		value = table.IntValue(n)
 	}
 	return table.Field{Name: "x-" + key[:min(len(key), message.MaxName-2)], Value: value}
