@@ -2,15 +2,10 @@ package mgmt_test
 
 import (
 	"fmt"
-	"os"
-	"regexp"
-	"slices"
-	"strings"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -55,29 +50,5 @@ func TestBindingPages(t *testing.T) {
 	p := get[api.Page[api.Binding]](c, path+"&paginate=true&search=k1")
 	if p.TotalCount != 12 || p.FilteredCount != 3 || len(p.Items) != 1 || p.Items[0].RoutingKey != "k11" {
 		t.Errorf("page: %+v", p)
-	}
-}
-
-// The policy form has its own list of keys, which must follow the broker's unexported table.
-func TestUIPolicyKeysMatchBroker(t *testing.T) {
-	keys := func(file, pattern string) (found []string) {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, m := range regexp.MustCompile(pattern).FindAllSubmatch(text, -1) {
-			found = append(found, strings.Fields(string(m[1]))...)
-		}
-		slices.Sort(found)
-		return found
-	}
-	for list, operator := range map[string]bool{"OPERATOR_KEYS": true, "OTHER_KEYS": false} {
-		got := keys("ui/policykeys.js", list+" = `([^`]+)`")
-		_, want := policy.Keys()
-		want = slices.DeleteFunc(want, func(key string) bool { return policy.Known(key, true) != operator })
-		slices.Sort(want)
-		if len(want) == 0 || !slices.Equal(got, want) {
-			t.Errorf("%s = %v, want %v", list, got, want)
-		}
 	}
 }

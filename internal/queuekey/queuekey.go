@@ -4,6 +4,8 @@
 // effect. The lists of the protocols, the UI's forms and the JSON schemas also follow from the rows.
 package queuekey
 
+//go:generate go run ./gen ../../mgmt/ui/queuekeys.js
+
 import (
 	"cmp"
 	"math"

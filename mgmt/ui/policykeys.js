@@ -1,16 +1,8 @@
-// The keys of policy definitions. A test compares these lists with the broker's.
-const OPERATOR_KEYS = `delayed-retry-backoff delayed-retry-jitter delayed-retry-max delayed-retry-min delayed-retry-type
-  delivery-limit expires local-retention-bytes local-retention-ms max-in-memory-bytes max-in-memory-length max-length
-  max-length-bytes message-ttl overflow queue-version target-group-size`;
-const OTHER_KEYS = `alternate-exchange cache-size cache-ttl consumer-timeout dead-letter-exchange
-  dead-letter-routing-key dead-letter-strategy deduplication-by expire-anywhere initial-cluster-size
-  max-age message-deduplication queue-leader-locator queue-master-locator queue-mode
-  stream-filter-size-bytes stream-max-segment-size-bytes consumer-disconnected-timeout delayed-routing
-  federation-upstream federation-upstream-pattern federation-upstream-set cleanup-policy retention-ms segment-ms
-  delete-retention-ms min-compaction-lag-ms max-compaction-lag-ms min-cleanable-dirty-ratio x-message-deduplication`;
+// The keys of policy definitions.
+import { POLICY_KEYS } from "./queuekeys.js";
 
 /** @param {boolean} operator */
-export const policyKeys = (operator) => (operator ? OPERATOR_KEYS : `${OPERATOR_KEYS} ${OTHER_KEYS}`).split(/\s+/).sort();
+export const policyKeys = (operator) => Object.keys(POLICY_KEYS).filter((key) => !operator || POLICY_KEYS[key]).sort();
 
 /** @param {string} a @param {string} b */
 function editDistance(a, b) {

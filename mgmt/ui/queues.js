@@ -8,23 +8,15 @@ import { groupsOf } from "./kafka.js";
 import { listPage } from "./list.js";
 import { binder, bindingList, messagesOf, publisher, tabs } from "./messages.js";
 import { previewDialog } from "./preview.js";
+import { BADGES, FIELDS } from "./queuekeys.js";
 import { topicSettings } from "./topicsettings.js";
-
-const MARKS = {
-  "x-message-ttl": ["TTL", "Message TTL"], "x-expires": ["Exp", "Queue expiry"],
-  "x-max-length": ["Lim", "Max length"], "x-max-length-bytes": ["Lim B", "Max length in bytes"],
-  "x-dead-letter-exchange": ["DLX", "Dead letter exchange"], "x-max-priority": ["Pri", "Max priority"],
-  "x-single-active-consumer": ["SAC", "Single active consumer"], "x-max-age": ["Age", "Max age"],
-  "x-retention-ms": ["Ret", "Retention in ms"], "x-delayed-retry-type": ["Retry", "Delayed retry"],
-  "x-local-retention-bytes": ["Local B", "Local retention in bytes"], "x-local-retention-ms": ["Local", "Local retention in ms"],
-};
 
 export const features = (q) => [
   q.state === "paused" && badge("Paused", "The queue delivers no messages", "warn"),
   q.durable && badge("D", "Durable: survives a restart"),
   q.auto_delete && badge("AD", "Auto-delete: deleted when its last consumer unsubscribes"),
   q.exclusive && badge("Excl", "Exclusive to one connection"),
-  Object.keys(q.arguments ?? {}).map((k) => MARKS[k] && badge(MARKS[k][0], `${MARKS[k][1]}: ${JSON.stringify(q.arguments[k])}`)),
+  Object.keys(q.arguments ?? {}).map((k) => BADGES[k] && badge(BADGES[k][0], `${BADGES[k][1]}: ${JSON.stringify(q.arguments[k])}`)),
   q.compaction && badge("Compact", "Compacted: keeps the newest message of each key"),
   q.policy && badge(q.policy, "Policy", "policy"),
   q.operator_policy && badge(q.operator_policy, "Operator policy", "policy"),
@@ -52,6 +44,12 @@ function consumerState(q) {
 
 export const queueLink = (q) => anchor(q.name, "queues", q.vhost, q.name);
 
+/** @param {string} form */
+export const argumentFields = (form) => FIELDS.filter((f) => f.form === form);
+
+/** The JSON object takes precedence over the single fields. @param {Record<string, any>} v */
+export const enteredArguments = (v) => ({ ...without(Object.fromEntries(FIELDS.map((f) => [f.name, v[f.name]]))), ...v.arguments });
+
 function create(ctx) {
   formDialog("New queue", [
     { name: "name", label: "Name", required: true },
@@ -61,21 +59,11 @@ function create(ctx) {
     { name: "auto_delete", label: "Auto-delete", type: "checkbox" },
     { name: "arguments", label: "Arguments", type: "json", wide: true, hint: 'A JSON object, such as {"x-max-priority": 5}' },
   ], "Create", async (v) => {
-    const args = without({ "x-queue-type": v.type, "x-message-ttl": v.ttl, "x-max-length": v.length, "x-dead-letter-exchange": v.dlx, "x-dead-letter-routing-key": v.dlk, "x-max-priority": v.priority });
-    await put(`/queues${path(v.vhost, v.name)}`, { durable: v.durable, auto_delete: v.auto_delete, arguments: { ...args, ...v.arguments } });
+    const args = { ...without({ "x-queue-type": v.type }), ...enteredArguments(v) };
+    await put(`/queues${path(v.vhost, v.name)}`, { durable: v.durable, auto_delete: v.auto_delete, arguments: args });
     ctx.refresh();
     return `Queue ${v.name} created.`;
-  }, {
-    more: {
-      title: "Limits and dead letters", fields: [
-        { name: "ttl", label: "Message TTL (ms)", type: "number", min: 0 },
-        { name: "length", label: "Max length", type: "number", min: 0 },
-        { name: "dlx", label: "Dead letter exchange" },
-        { name: "dlk", label: "Dead letter routing key" },
-        { name: "priority", label: "Max priority", type: "number", min: 1, max: 255 },
-      ],
-    },
-  });
+  }, { more: { title: "Limits and dead letters", fields: argumentFields("queue") } });
 }
 
 export function queues(ctx) {

@@ -6,7 +6,7 @@ import { groupsOf, kafkaGroups } from "./kafka.js";
 import { listPage } from "./list.js";
 import { exchangeLink } from "./messages.js";
 import { previewDialog } from "./preview.js";
-import { queueLink } from "./queues.js";
+import { argumentFields, enteredArguments, queueLink } from "./queues.js";
 import { topicSearch } from "./topicsearch.js";
 import { topicSettings } from "./topicsettings.js";
 
@@ -29,20 +29,13 @@ function create(ctx, isSuper) {
     isSuper && { name: "keys", label: "Binding keys", hint: "Instead of a count, such as eu,us" },
     { name: "arguments", label: "Arguments", type: "json", wide: true, hint: 'A JSON object, such as {"x-max-age": "7D"}' },
   ].filter(Boolean), "Create", async (v) => {
-    const args = { ...without({ "x-local-retention-bytes": v.localBytes, "x-local-retention-ms": v.localMs }), ...v.arguments };
+    const args = enteredArguments(v);
     const where = path(v.vhost, v.name), bare = Object.fromEntries(Object.entries(args).map(([k, value]) => [k.replace(/^x-/, ""), value]));
     if (isSuper) await put(SUPER + where, without({ partitions: v.partitions ?? (v.keys ? "" : 3), "binding-keys": v.keys, arguments: bare }));
     else await put(`/queues${where}`, { durable: true, arguments: { ...args, "x-queue-type": "stream" } });
     ctx.refresh();
     return `${isSuper ? "Super stream" : "Stream"} ${v.name} created.`;
-  }, {
-    more: {
-      title: "Tiered storage", fields: [
-        { name: "localBytes", label: "Local retention (bytes)", type: "number", min: 0 },
-        { name: "localMs", label: "Local retention (ms)", type: "number", min: 0 },
-      ],
-    },
-  });
+  }, { more: { title: "Tiered storage", fields: argumentFields("stream") } });
 }
 
 export function streams(ctx) {
