@@ -1,14 +1,16 @@
 package stomp
 
 import (
+	"log/slog"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/table"
+	wire "github.com/firemq/firemq/internal/frames/stomp"
 	"github.com/firemq/firemq/internal/queuekey"
 	"github.com/firemq/firemq/session/internal/endpoint"
-	wire "github.com/firemq/firemq/internal/frames/stomp"
 )
 
 // queueArguments and consumerArguments are the headers that become arguments, with their types.
@@ -85,5 +87,23 @@ func (s *client) declare(f *wire.Frame, d *broker.QueueDeclare) (err error) {
 	}
 	s.declared[d.Name] = struct{}{}
 	_, e := s.Conn.DeclareQueue(d)
+	if e == nil {
+		s.warnOfDroppedArguments(f, d.Name)
+	}
 	return endpoint.Err(e)
+}
+
+// warnOfDroppedArguments logs the headers that are queue arguments only in other protocols. Accepting
+// them would make the client's redeclaration of its existing queue fail.
+func (s *client) warnOfDroppedArguments(f *wire.Frame, queue string) {
+	var dropped []string
+	for _, h := range f.Headers {
+		if k := queuekey.OfArgument(h.Name); k.Argument != 0 && !k.STOMP && !slices.Contains(dropped, h.Name) {
+			dropped = append(dropped, k.ArgumentName())
+		}
+	}
+	if len(dropped) > 0 {
+		s.Log(slog.LevelWarn, "STOMP cannot set these queue arguments; use a policy, or declare the queue with another protocol",
+			"queue", queue, "ignored", dropped)
+	}
 }

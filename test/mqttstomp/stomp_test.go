@@ -250,6 +250,18 @@ func TestSTOMPReplyQueueIsReplaced(t *testing.T) {
 	s.send("SEND|destination:"+request(), "pong").expect("pong|subscription:/temp-queue/t")
 }
 
+func TestSTOMPWarnsOfDroppedArguments(t *testing.T) {
+	t.Parallel()
+	b := fireMQ(t)
+	const headers = "|x-queue-type:quorum|x-dead-letter-strategy:at-least-once|x-custom:1"
+	for queue, frame := range map[string]string{"sent": "SEND", "subscribed": "SUBSCRIBE|id:s"} {
+		b.session(t, "").call(frame+"|destination:/queue/"+queue+headers, "")
+		b.process.AwaitLog(t, `STOMP cannot set.*`+queue+`.*\["?x-dead-letter-strategy"?\]`)
+		// The redeclaration would fail if the queue had the argument.
+		b.session(t, "").call(frame+"|destination:/queue/"+queue+"|x-queue-type:quorum", "")
+	}
+}
+
 func TestInvalidSTOMPFrames(t *testing.T) {
 	t.Parallel()
 	b := fireMQ(t, "--max-message-size", "100KiB")
