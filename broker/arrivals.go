@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/firemq/firemq/broker/internal/forecast"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
@@ -36,8 +37,10 @@ func (b *Broker) PreviewArrival(r *Review, a moves.Arrival, args table.Table) mo
 	}
 	// An import can add routes, so today's say nothing about the time after it.
 	if f.DeadLetters && f.MessageTTL != queue.None && r.update == nil {
-		routes := newForecast(b)
-		f.DeadLetters = slices.ContainsFunc(b.queuesOf(a.VHost), func(target *Queue) bool { return routes.feeds(q, s, target) })
+		routes := forecast.New(b.opt.Now())
+		f.DeadLetters = slices.ContainsFunc(b.queuesOf(a.VHost), func(target *Queue) bool {
+			return routes.Feeds(forecastSource{q}, s, forecastSource{target})
+		})
 	}
 	if q.isBounded(s) {
 		q.measureRoom(&s.Config, a, &f)

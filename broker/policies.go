@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
 )
@@ -14,11 +15,7 @@ func (v *VHost) governing(b *Broker, t policy.Target, name string) Governing {
 	return g
 }
 
-// effective is what arguments and policies make of a queue. Immutable.
-type effective struct {
-	policy.Settings
-	Governing
-}
+type effective = catalog.Effective
 
 func (v *VHost) settingsOf(q *Queue) *effective { return v.resolve(q, q.ownSettings()) }
 
@@ -108,7 +105,7 @@ func (q *Queue) adoptPolicies(v *VHost, postponeTrim bool) (postponed bool) {
 	s := v.settingsOf(q)
 	postponed = postponeTrim && q.shrinks(s)
 	if postponed {
-		s = s.untrimmed()
+		s = s.Untrimmed()
 	}
 	q.reconfigure(t, s)
 	return postponed

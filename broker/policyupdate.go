@@ -145,7 +145,7 @@ func (u *PolicyUpdate) Apply() {
 	}
 }
 
-// trimInTurn applies the postponed limits to one queue after the other, as forecast.changePolicies does.
+// trimInTurn applies the postponed limits to one queue after the other, as previewVHost does.
 // After the deadline, the remaining queues shrink concurrently.
 func trimInTurn(v *VHost, queues []*Queue, deadline time.Time) {
 	var p pacer

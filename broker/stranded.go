@@ -82,18 +82,3 @@ func (c *routeChange) follow(b *Broker, vhost, exchange string) (cut bool, remai
 	}
 	return cut, remaining
 }
-
-// feeds reports whether the dead letters of a queue, or the messages of a holder, can reach target.
-func (f *forecast) feeds(q *Queue, s *effective, target *Queue) bool {
-	switch {
-	case s.DeadLetterExchange == nil || q == target:
-		return false
-	case *s.DeadLetterExchange == "":
-		return s.DeadLetterKey == nil || *s.DeadLetterKey == target.name
-	}
-	x := Object{Kind: inventory.Exchange, VHost: q.vhost, Name: *s.DeadLetterExchange}
-	if f.reached[x] == nil { // one walk serves all targets
-		_, f.reached[x] = new(routeChange).follow(q.b, x.VHost, x.Name)
-	}
-	return f.reached[x][target.name]
-}

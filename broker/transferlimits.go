@@ -103,15 +103,16 @@ func (x *transfer) NeedsBodies() bool {
 
 // preview adds a message to the forecast instead of the batch.
 func (x *transfer) preview(m *Browsed, pick *picked) {
-	f, queues := x.forecast, pick.to
-	if f.guarded != nil && x.NeedsBodies() && m.Msg != nil && f.addWithoutLoss(m.Msg, pick) {
+	f := x.forecast
+	to := x.futuresOf(f, pick)
+	if f.Guarded() && x.NeedsBodies() && m.Msg != nil && f.AddWithoutLoss(m.Msg, pick.place, to) {
 		x.result.Done++
 		return
 	}
 	var e *Error
-	for _, q := range queues {
-		if p := f.of(q); q.isBounded(p.settings) {
-			e = cmp.Or(e, x.admit(q, p.hasRoom(m.Size), p.displaces(1, m.Size)))
+	for i, p := range to {
+		if p.Bounded() {
+			e = cmp.Or(e, x.admit(pick.to[i], p.HasRoom(m.Size), p.Displaces(1, m.Size)))
 		}
 	}
 	if e != nil {
@@ -119,22 +120,18 @@ func (x *transfer) preview(m *Browsed, pick *picked) {
 		return
 	}
 	x.result.Done++
-	for _, q := range queues {
-		p := f.of(q)
-		if !x.AllowDrops {
-			p.add(m.Size)
-			continue
+	for _, p := range to {
+		if x.AllowDrops {
+			x.result.Dropped += p.AddWithDrops(m.Msg, pick.place)
+		} else {
+			p.Add(m.Size)
 		}
-		dropped := func() int { return p.Lost.Total() + p.DeadLettered + p.displaces(0, 0) }
-		before := dropped()
-		p.force(m.Msg, f.sourceOf(x, pick))
-		x.result.Dropped += dropped() - before
 	}
 }
 
 // endPreview reports the forecast.
 func (x *transfer) endPreview(r *Review) *Error {
-	source := x.forecast.of(x.from)
+	source := x.forecast.Of(forecastSource{x.from})
 	if x.Deed == Delete {
 		source.Lost[inventory.Ready] = x.result.Done
 	} else if x.Deed != Copy {
@@ -145,6 +142,6 @@ func (x *transfer) endPreview(r *Review) *Error {
 	if others.Total() > 0 {
 		source.Note("The action skips its messages that are not ready (%s).", others)
 	}
-	x.forecast.report(r)
+	r.addForecast(x.forecast)
 	return r.Approve()
 }

@@ -35,8 +35,8 @@ func newStreamRoom(q *Queue, s *streams.Settings) *streamRoom {
 	return &streamRoom{bytes: s.SizeLimit() - stats.Bytes, first: stats.First}
 }
 
-// take charges a message, and reports whether it fits.
-func (r *streamRoom) take(m *message.Message) bool {
+// Take charges a message, and reports whether it fits.
+func (r *streamRoom) Take(m *message.Message) bool {
 	if r.guarded != nil {
 		r.correct()
 	}
@@ -44,7 +44,10 @@ func (r *streamRoom) take(m *message.Message) bool {
 	return r.bytes >= 0
 }
 
-// correct applies the stream's real growth, because the estimate in take omits the headers of chunks
+func (r *streamRoom) TakeChunk()     { r.bytes -= chunkOverhead }
+func (r *streamRoom) Exceeded() bool { return r.bytes < 0 }
+
+// correct applies the stream's real growth, because the estimate in Take omits the headers of chunks
 // and segments.
 func (r *streamRoom) correct() {
 	r.bytes = min(r.bytes, r.initial-(r.guarded.AppendedBytes()-r.start))
@@ -83,7 +86,7 @@ func (x *transfer) saveStreamRoom() {
 
 // admitToStream is admit for a stream.
 func (x *transfer) admitToStream(q *Queue, m *Browsed) *Error {
-	return x.admit(q, x.roomIn(q).take(m.Msg), 0)
+	return x.admit(q, x.roomIn(q).Take(m.Msg), 0)
 }
 
 // countStreamDrops follows the commit of the transferred messages.

@@ -3,8 +3,6 @@ package broker
 import (
 	"runtime"
 	"time"
-
-	"github.com/firemq/firemq/broker/queue"
 )
 
 // A queue's timer removes a large excess over a length limit in sweeps, which bounds the memory. This
@@ -43,15 +41,11 @@ func (q *Queue) hasExcess() bool { return q.sm.NextExpiry() == 1 }
 // isForwarding is hasExcess, and stays true until the removed messages have reached their targets.
 func (q *Queue) isForwarding() bool { return q.hasExcess() || q.limbo > q.retrying }
 
-// untrimmed returns a copy of the settings without those that remove stored messages at once.
-func (s *effective) untrimmed() *effective {
-	lifted := *s
-	lifted.Config.ExpireAnywhere = false
-	if s.Config.Overflow == queue.DropHead {
-		lifted.Config.MaxLength = queue.None
-		lifted.Config.MaxBytes = queue.None
-	}
-	return &lifted
+// shrinks reports whether new settings may remove messages from a queue. No lock is held.
+func (q *Queue) shrinks(s *effective) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.sm.Shrinks(&s.Config)
 }
 
 // noteExcess remembers a destination that has yet to drop messages for those that the transfer has just

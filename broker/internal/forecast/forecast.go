@@ -1,0 +1,318 @@
+// Package forecast computes which messages new settings or new messages push out of queues, and follows
+// the dead letters to their targets.
+//
+// A forecast runs the queues' own code on copies, and changes nothing. It assumes that no consumer takes
+// a message meanwhile. A dead letter that it cannot follow counts as lost, and as uncertain.
+//
+// A forecast belongs to one goroutine, which must hold no lock. It locks one Source at a time, and only
+// for a bounded amount of work.
+package forecast
+
+import (
+	"runtime"
+	"time"
+
+	"github.com/firemq/firemq/broker/internal/catalog"
+	"github.com/firemq/firemq/broker/internal/inventory"
+	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/internal/dedup"
+)
+
+// Timeout bounds the reading of dead letters for one forecast. Those that remain count as lost.
+const Timeout = 20 * time.Second
+
+// Forecast is the future of the queues that one action affects.
+type Forecast struct {
+	Deadline time.Time // see Timeout
+	// Rerouted means that the action also changes routes, so today's say nothing about dead letters.
+	Rerouted bool
+	Keys     dedup.Trial // that deduplication exchanges would gain
+
+	now       int64                         // Unix ms
+	settings  map[Source]*catalog.Effective // of the queues whose policies change
+	untrimmed map[Source]bool               // those of them that shrink, and get their limits only in their turn
+	queues    map[Source]*Queue
+	order     []*Queue
+	reached   map[inventory.Object]map[string]bool // the queues behind an exchange; see Feeds
+
+	transfer Transfer         // zero for other actions
+	latest   *message.Message // the message that a guarded transfer is adding
+
+	lineages   []lineage
+	lineageIDs map[lineage]uint16
+}
+
+// Queue is the future of one queue.
+type Queue struct {
+	outcome
+	f        *Forecast
+	q        Source
+	settings *catalog.Effective
+	trial    *queue.Trial // nil until a message may have to leave
+	room     StreamRoom   // of a stream that receives messages
+	// busy means that the forecast does not follow dead letters into it. It is either part of a cycle,
+	// which would recurse once for each message, or a bounded queue that a transfer is emptying.
+	busy bool
+
+	// These serve a guarded transfer.
+	untried      []arrival // messages that have found room while there is no trial
+	lossy        bool      // the queue has refused a message, because that would have lost one
+	hasTarget    bool      // see lacksTarget
+	feedsBounded bool      // one of its dead letters has reached a queue with limits
+}
+
+// outcome has the counts of a Queue.
+type outcome struct {
+	inventory.Effect
+	added       int // messages that the action puts into it
+	growth      int // added, minus those that have left the trial
+	growthBytes int64
+	retained    int // the part of DeadLettered that no target accepts yet
+}
+
+// arrival has the arguments of Trial.Publish.
+type arrival struct {
+	attributes message.Attributes
+	size       int
+	from       queue.Source
+}
+
+// maxUntried bounds the memory of Queue.untried. The trial starts at that length.
+const maxUntried = 1024
+
+// New returns a forecast in which time stands still at now, in Unix ms.
+func New(now int64) *Forecast {
+	return &Forecast{
+		now: now, Deadline: time.Now().Add(Timeout), Keys: dedup.Trial{},
+		settings: map[Source]*catalog.Effective{}, untrimmed: map[Source]bool{}, queues: map[Source]*Queue{},
+		lineages: make([]lineage, 1), lineageIDs: map[lineage]uint16{}, reached: map[inventory.Object]map[string]bool{},
+	}
+}
+
+// Of returns the future of a queue, and includes it in the report.
+func (f *Forecast) Of(q Source) *Queue {
+	p := f.queues[q]
+	if p == nil {
+		p = &Queue{f: f, q: q, settings: f.settings[q]}
+		p.Object = q.Object()
+		if p.settings == nil {
+			p.settings = q.Settings()
+		}
+		f.queues[q] = p
+		f.order = append(f.order, p)
+	}
+	return p
+}
+
+// Report ends the forecast, and passes the effect on each queue to add.
+func (f *Forecast) Report(add func(inventory.Effect)) {
+	for _, p := range f.order {
+		if p.room != nil && p.room.Exceeded() {
+			p.Note("The loss is an estimate, because a stream removes whole segments.")
+		}
+		p.Lost[inventory.DeadLetters] = max(p.Lost[inventory.DeadLetters], p.Displaces(0, 0))
+		if p.added > 0 {
+			p.Note("It receives %s.", inventory.Messages(p.added))
+			p.noteLifetime()
+		}
+		add(p.Effect)
+	}
+}
+
+// noteLifetime warns of settings that remove the added messages later.
+func (p *Queue) noteLifetime() {
+	if ttl := p.settings.Config.MessageTTL; ttl > 0 {
+		p.Note("Its messages expire after %d ms.", ttl)
+	}
+	if p.f.Guarded() && p.q.IsLimitedStream() {
+		p.Note("Its size limit can then remove older messages, as after any publish.")
+	}
+	if !p.q.Durable() {
+		p.Note("It is not durable, so a restart deletes its messages.")
+	}
+}
+
+// startTrial copies the queue and applies its settings, unless that is done.
+func (p *Queue) startTrial() {
+	if p.trial != nil {
+		return
+	}
+	q := p.q
+	sm := q.LockState()
+	p.trial = sm.NewTrial(p.f.now)
+	for p.trial.Copy(sm) {
+		q.UnlockState()
+		runtime.Gosched() // lets the queue's clients have the lock
+		sm = q.LockState()
+	}
+	q.UnlockState()
+	settings := p.settings
+	if p.f.untrimmed[q] {
+		settings = settings.Untrimmed()
+	}
+	p.trial.Reconfigure(settings.Config, p.remove)
+	for _, a := range p.untried {
+		p.trial.Publish(&a.attributes, a.size, a.from, p.remove)
+	}
+	p.untried = nil
+}
+
+// Bounded is the function Bounded for the queue's future settings.
+func (p *Queue) Bounded() bool { return Bounded(p.q, p.settings) }
+
+// HasRoom reports whether one more message fits within the length limits.
+func (p *Queue) HasRoom(size int) bool {
+	if !p.Bounded() {
+		return true
+	}
+	sm := p.q.LockState()
+	defer p.q.UnlockState()
+	return sm.HasRoom(&p.settings.Config, p.growth+1, p.growthBytes+int64(size))
+}
+
+// fits reports whether one more message stays in the queue, together with all ready ones.
+func (p *Queue) fits(size int) bool {
+	return !p.Bounded() || p.settings.Config.MessageTTL != 0 && p.HasRoom(size)
+}
+
+// Displaces returns how many retained oversized messages the queue drops with n more messages.
+func (p *Queue) Displaces(n, size int) int {
+	sm := p.q.LockState()
+	defer p.q.UnlockState()
+	return sm.Displaces(&p.settings.Config, p.growth+n, p.growthBytes+int64(size))
+}
+
+// Add counts a message that the queue accepts without removing one.
+func (p *Queue) Add(size int) {
+	p.added++
+	p.growth++
+	p.growthBytes += int64(size)
+}
+
+// force is Add for a message that may push others out.
+func (p *Queue) force(m *message.Message, from queue.Source) {
+	if p.Kind != inventory.Stream {
+		p.enqueue(&m.Attributes, len(m.Body()), from)
+		return
+	}
+	p.Add(len(m.Body()))
+	fits := p.streamRoom().Take(m)
+	if !fits {
+		p.Lost[inventory.Stored]++
+	}
+}
+
+// storeDeadLetter is force for a stream, whose limit also counts the x-death headers. Dead letters
+// arrive singly, so a guarded transfer must allow for a chunk for each.
+func (p *Queue) storeDeadLetter(route Route) {
+	letter := route.Letter()
+	defer letter.Release()
+	if p.f.Guarded() {
+		p.streamRoom().TakeChunk()
+	}
+	p.force(letter, queue.Source{})
+}
+
+func (p *Queue) streamRoom() StreamRoom {
+	if p.f.Guarded() {
+		return p.f.transfer.Guard(p.q)
+	}
+	if p.room == nil {
+		p.room = p.q.StreamRoom(p.settings)
+	}
+	return p.room
+}
+
+// enqueue is force for a queue that is not a stream.
+func (p *Queue) enqueue(a *message.Attributes, size int, from queue.Source) {
+	// A guarded transfer has a forecast for each batch, so it copies only the queues that overflow.
+	postpone := p.f.Guarded() && p.trial == nil && len(p.untried) < maxUntried && p.fits(size)
+	p.Add(size)
+	switch {
+	case !p.Bounded():
+	case postpone:
+		p.untried = append(p.untried, arrival{*a, size, from})
+	default:
+		p.startTrial()
+		p.trial.Publish(a, size, from, p.remove)
+	}
+}
+
+// remove accounts for messages that have left the trial.
+func (p *Queue) remove(batch []queue.Dead) {
+	if len(batch) > 1 {
+		runtime.Gosched() // with one P, an event loop would otherwise wait for the preemption
+	}
+	p.growth -= len(batch)
+	for i := range batch {
+		p.growthBytes -= int64(batch[i].Entry.Size)
+	}
+	if p.settings.DeadLetterExchange == nil {
+		p.Lost[inventory.Ready] += len(batch)
+		return
+	}
+	p.busy = true
+	for i := range batch {
+		forwarded, certain := p.deadLetter(&batch[i])
+		if forwarded || certain && p.settings.AtLeastOnce() { // which retains it until a target accepts it
+			p.DeadLettered++
+			if !forwarded {
+				p.retained++
+			}
+			continue
+		}
+		p.Lost[inventory.Ready]++
+		if !certain {
+			p.Uncertain++
+		}
+	}
+	p.busy = false
+}
+
+// route returns the route of a dead letter, regardless of the forecast's earlier ones.
+func (p *Queue) route(m *message.Message, reason queue.Reason) (Route, error) {
+	return p.q.RouteDeadLetter(m, reason, p.settings, p.f.now, dedup.Trial{})
+}
+
+// deadLetter adds a message to the queues that its dead letter would reach.
+func (p *Queue) deadLetter(d *queue.Dead) (forwarded, certain bool) {
+	f := p.f
+	if f.Rerouted || time.Now().After(f.Deadline) {
+		return false, false
+	}
+	source := p.trial.SourceOf(&d.Entry, f.intern(lineage{root: p.q}))
+	m := f.load(source)
+	if m == nil && f.latest != nil { // a consumer has taken it, so another message can die in its place
+		m = f.latest
+		m.Retain(1)
+	}
+	if m == nil {
+		return false, false
+	}
+	defer m.Release()
+	source.Lineage = f.intern(lineage{parent: source.Lineage, via: p, reason: d.Reason})
+	route, err := p.q.RouteDeadLetter(m, d.Reason, p.settings, f.now, f.Keys)
+	if err != nil {
+		return false, false
+	}
+	certain = true
+	for _, q := range route.Targets {
+		target := f.Of(q)
+		p.feedsBounded = p.feedsBounded || target.Bounded() || q.IsLimitedStream()
+		overflow := target.settings.Config.Overflow
+		switch {
+		case target.busy:
+			certain = false
+		case target.Kind == inventory.Stream:
+			target.storeDeadLetter(route)
+			forwarded = true
+		case overflow == queue.DropHead || target.HasRoom(len(m.Body())):
+			target.force(m, source)
+			forwarded = true
+		case overflow == queue.RejectPublishDLX && target.settings.DeadLetterExchange != nil:
+			certain = false
+		}
+	}
+	return forwarded, certain
+}
