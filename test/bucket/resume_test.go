@@ -79,7 +79,7 @@ func TestRestoreOutlastsItsStore(t *testing.T) {
 		}
 	}
 	syncPoint(t, b)
-	b.Kill()
+	b.Stop(t) // after a crash, the take-over would wait for a response
 	undisturbed := restore(t, store)
 
 	s := &unreliableStore{Server: server, kill: make(chan struct{}), killed: make(chan struct{})}

@@ -142,6 +142,7 @@ func TestToolsCopyOffloadedStreams(t *testing.T) {
 	guest := t.TempDir()
 	r.run(0, "A broker needs --bucket", guest, "restore", r.store.URL)
 	r.wantWhole(guest, "11")
+	r.run(0, "", options.Data, "ctl", "bucket", "take-over", "--yes", "--force") // the guests have left markers
 	firemq(t, r.store, "bucket", "verify", r.store.URL)
 
 	file := filepath.Join(t.TempDir(), "backup.tar")
