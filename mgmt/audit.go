@@ -2,68 +2,72 @@ package mgmt
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 
-	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/jsonobject"
+	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/internal/userevent"
 )
 
-// auditedFields are the body fields that an audit line shows. Any other field may hold a secret.
-var auditedFields = []string{"action", "users", "tags", "configure", "write", "read", "pattern", "level", "node", "topic_filter", "discard", "to", "topic", "partition", "dry_run", "allow_drops"}
+// maxAudited is how many characters of a value an audit line shows.
+const maxAudited = 1024
 
-// auditedReads are the prefixes of routes that reveal password hashes, messages or process state.
-var auditedReads = []string{"/backup", "/definitions", "/all-configuration", "/pprof"}
-
-// userEvents maps actions to routing keys of the event exchange. The broker raises all other events.
-var userEvents = map[string]string{
-	"PUT /users/{user}":                        "user.updated",
-	"DELETE /users/{user}":                     "user.deleted",
-	"PUT /permissions/{vhost}/{user}":          "permission.created",
-	"DELETE /permissions/{vhost}/{user}":       "permission.deleted",
-	"PUT /topic-permissions/{vhost}/{user}":    "topic.permission.created",
-	"DELETE /topic-permissions/{vhost}/{user}": "topic.permission.deleted",
-}
-
-// handleAudited runs the handler and audits its success. Every authenticated write except a publish
-// is audited, so a new route needs no code for it.
+// handleAudited runs the handler. After a success, it writes the audit line and raises the events.
 func (r *request) handleAudited() error {
+	r.event = userevent.Event{Key: r.op.Event, User: r.vars["user"], VHost: r.vars["vhost"], Exchange: r.vars["exchange"]}
 	err := r.handleReviewed()
-	sensitive := slices.ContainsFunc(auditedReads, func(p string) bool { return strings.HasPrefix(r.path, p) })
-	if err != nil || r.user == nil || !r.writes() && !sensitive || strings.HasSuffix(r.path, "/publish") {
+	if err != nil {
 		return err
 	}
-	var details []any
-	for _, name := range slices.Sorted(maps.Keys(r.vars)) {
-		details = append(details, strings.Replace(name, "user", "target_user", 1), r.vars[name])
+	if r.op.Audited() {
+		r.audit()
 	}
-	if r.writes() && !sensitive {
-		body, _ := r.body() // many requests have none
-		for _, name := range auditedFields {
-			if v, ok := body[name]; ok {
-				details = append(details, "body."+name, fmt.Sprintf("%.1024s", fmt.Sprint(v)))
-			}
-		}
+	if r.event.Key != "" {
+		r.event.Raise(r.s.opt.Broker, r.user.Name)
 	}
-	details = append(details, r.auditDetails...)
-	action := string(r.Method()) + " " + r.path
-	r.s.opt.Broker.Audit(r.user.Name, r.RemoteAddr(), action, details...)
-	if key := userEvents[action]; key != "" {
-		r.raiseUserEvent(key)
+	for _, e := range r.furtherEvents {
+		e.Raise(r.s.opt.Broker, r.user.Name)
 	}
 	return nil
 }
 
-func (r *request) raiseUserEvent(key string) {
-	if key == "user.updated" && r.Response.StatusCode() == 201 {
-		key = "user.created"
+// audit shows only the values of fields that are marked, so a secret stays out by default.
+func (r *request) audit() {
+	var details []any
+	for _, name := range sortedKeys(r.vars) {
+		details = append(details, strings.Replace(name, "user", "target_user", 1), r.vars[name])
 	}
-	headers := table.Table{
-		{Name: "name", Value: table.StringValue(r.vars["user"])},
-		{Name: "user_who_performed_action", Value: table.StringValue(r.user.Name)},
+	var redacted []string
+	for _, f := range ops.Fields(r.op.In) {
+		key, value, sent := r.sentValue(f)
+		if sent && f.Audited {
+			details = append(details, key, auditText(value))
+		} else if sent && f.Secret {
+			redacted = append(redacted, f.Name)
+		}
 	}
-	for name, value := range r.vars {
-		headers = append(headers, table.Field{Name: name, Value: table.StringValue(value)})
+	details = append(details, r.auditDetails...)
+	if redacted != nil {
+		details = append(details, "redacted", strings.Join(redacted, ","))
 	}
-	r.s.opt.Broker.Event(key, headers...)
+	r.s.opt.Broker.Audit(r.user.Name, r.RemoteAddr(), string(r.Method())+" "+r.path, details...)
+}
+
+// sentValue returns a field as the client has sent it, with its key in the audit line.
+func (r *request) sentValue(f ops.Field) (key string, value any, sent bool) {
+	if f.Place == ops.InBody {
+		object, _ := source{r}.Object() // the handler has reported any error
+		value, sent = object[f.Name]
+		return "body." + f.Name, value, sent
+	}
+	values := source{r}.Values(f.Place, f.Name)
+	return string(f.Place) + "." + f.Name, strings.Join(values, ","), values != nil
+}
+
+func auditText(value any) string {
+	switch value.(type) {
+	case map[string]any, map[string]int:
+		value = string(jsonobject.Encode(value))
+	}
+	return fmt.Sprintf("%.*s", maxAudited, fmt.Sprint(value))
 }

@@ -6,17 +6,25 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
 )
 
 // postBackup streams an archive. It is a POST so that it is audited and cannot be started by a link.
-func postBackup(r *request) (err error) {
+func postBackup(r *request, input input[ops.BackupQuery]) error {
+	if err := r.requireNoDeniedTopics("download a backup"); err != nil {
+		return err
+	}
+	in, err := input.decode()
+	if err != nil {
+		return err
+	}
 	var archive io.ReadCloser
 	var size int64
 	switch o := &r.s.opt; {
 	case o.Archive != nil:
-		archive, size, err = o.Archive(r.s.ctx, o.Broker, r.query("local_only") == "true")
+		archive, size, err = o.Archive(r.s.ctx, o.Broker, in.LocalOnly)
 	case o.Backup != nil:
 		archive, size, err = o.Backup(o.Broker)
 	default:

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 	"github.com/firemq/firemq/route"
@@ -25,17 +26,17 @@ func bindingOf(b *route.Binding) api.Binding {
 // bindings answers with the bindings of the scope that f picks.
 func (r *request) bindings(f broker.BindingFilter) error {
 	// Paging is opt-in, because existing clients expect an array even if they send ?page=.
-	if r.query("paginate") == "true" {
+	if r.common.Paginate {
 		return r.pagedBindings(f)
 	}
 	var all []route.Binding
 	for _, v := range r.scope() {
 		all = concat(all, r.s.opt.Broker.Bindings(v, f))
 	}
-	if field := r.query("sort"); field != "" {
-		all = jsonview.SortBy(all, field, r.query("sort_reverse") == "true", len(all), func(b *route.Binding, _ jsonview.Parts) api.Binding { return bindingOf(b) })
+	if field := r.common.Sort; field != "" {
+		all = jsonview.SortBy(all, field, r.common.SortReverse.Text() == "true", len(all), func(b *route.Binding, _ jsonview.Parts) api.Binding { return bindingOf(b) })
 	}
-	return r.items(jsonview.EncodeList(nil, all, bindingOf, jsonview.ParseColumns(r.query("columns"))))
+	return r.items(jsonview.EncodeList(nil, all, bindingOf, jsonview.ParseColumns(r.common.Columns)))
 }
 
 // pagedBindings omits the bindings of the default exchange.
@@ -119,7 +120,7 @@ func listBindingsBetween(r *request) error {
 // maxBindingBody is the largest body of a new binding, in bytes.
 const maxBindingBody = 5000
 
-func postBinding(r *request) error {
+func postBinding(r *request, input input[ops.NewBinding]) error {
 	f, err := r.ends()
 	if err != nil {
 		return err
@@ -127,24 +128,15 @@ func postBinding(r *request) error {
 	if len(r.PostBody()) > maxBindingBody {
 		return badRequest("Exceeded HTTP request body size limit")
 	}
-	b, err := r.body()
+	in, err := input.decode()
 	if err != nil {
 		return err
 	}
-	key, err := b.NonNullText("routing_key")
-	if err != nil {
-		return err
-	}
+	key := in.RoutingKey
 	if err := shortName("routing key", key); err != nil {
 		return err
 	}
-	if v, ok := b["arguments"]; ok && v == nil {
-		return badRequest("null_not_allowed")
-	}
-	args, err := b.Table("arguments")
-	if err != nil {
-		return err
-	}
+	args := ops.Table(in.Arguments)
 	return r.act(func(c *broker.Conn) error {
 		var e *broker.Error
 		if f.ToExchange {

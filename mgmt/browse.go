@@ -3,44 +3,41 @@ package mgmt
 import (
 	"encoding/base64"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
-// Bounds of one look at the messages of a queue, felt as a page that ends early: its cursor goes on.
-const (
-	browseDefault = 100
-	maxScan       = 100_000
-	scanTime      = 2 * time.Second
-	// unackedDefault and maxUnacked are those of a list of unacked messages.
-	unackedDefault = 1000
-	maxUnacked     = 10_000
-)
+// scanTime ends a page of messages early. Its cursor continues the scan.
+const scanTime = 2 * time.Second
 
 // browseMessages shows a page of a queue's messages. Nothing changes by it.
-func browseMessages(r *request) error {
+func browseMessages(r *request, input input[ops.BrowseQuery]) error {
 	q, err := r.queueOf()
 	if err != nil {
 		return err
 	}
-	a, g, err := r.browse(q.IsStream())
+	in, err := input.decode()
 	if err != nil {
 		return err
 	}
-	return r.browseWith((*broker.Conn).Browse, a, g)
+	a, g, err := r.browse(in, q.IsStream())
+	if err != nil {
+		return err
+	}
+	return r.browseWith((*broker.Conn).Browse, in, a, g)
 }
 
 // browser is Conn.Browse or a method like it.
 type browser func(*broker.Conn, *broker.Browse, func(*broker.Browsed) bool) (broker.Page, *broker.Error)
 
-func (r *request) browseWith(browse browser, a *broker.Browse, g *getter) error {
-	page := api.Browse{Messages: []api.Browsed{}, ByCause: r.has("source_queue") || r.has("reason")}
+func (r *request) browseWith(browse browser, in *ops.BrowseQuery, a *broker.Browse, g *getter) error {
+	page := api.Browse{Messages: []api.Browsed{}, ByCause: in.SourceQueue != nil || in.Reason != nil}
 	return r.act(func(c *broker.Conn) error {
 		now, size, taken := time.Now().UnixMilli(), 0, 0
 		var bad error
@@ -70,12 +67,12 @@ func (r *request) browseWith(browse browser, a *broker.Browse, g *getter) error 
 }
 
 // browse reads the query.
-func (r *request) browse(stream bool) (*broker.Browse, *getter, error) {
-	a := &broker.Browse{Queue: r.vars["queue"], Time: scanTime}
+func (r *request) browse(in *ops.BrowseQuery, stream bool) (*broker.Browse, *getter, error) {
+	a := &broker.Browse{Queue: r.vars["queue"], Limit: in.Count, Scan: in.Scan, Time: scanTime}
 	stage := broker.StageReady
-	if s := r.query("state"); s != "" {
+	if in.State != nil && *in.State != "" {
 		var ok bool
-		if stage, ok = broker.ParseStage(s); !ok {
+		if stage, ok = broker.ParseStage(*in.State); !ok {
 			return nil, nil, badRequest("state must be ready, unacked, delayed or retained, or stored for a stream")
 		}
 	}
@@ -83,12 +80,12 @@ func (r *request) browse(stream bool) (*broker.Browse, *getter, error) {
 		stage = broker.StageStored
 	}
 	a.From = broker.Before(stage)
-	if s := r.query("cursor"); s != "" {
-		c, err := broker.ParseCursor(s)
+	if in.Cursor != "" {
+		c, err := broker.ParseCursor(in.Cursor)
 		switch {
 		case err != nil:
 			return nil, nil, badRequest(err.Error())
-		case r.has("state") && c.Stage != stage:
+		case in.State != nil && c.Stage != stage:
 			return nil, nil, badRequest("the cursor belongs to a different state")
 		}
 		a.From = c
@@ -96,48 +93,27 @@ func (r *request) browse(stream bool) (*broker.Browse, *getter, error) {
 	var skip int
 	var err error
 	if stream {
-		a.Start, err = parseStreamStart(r.query("offset"), time.Now())
-	} else {
-		skip, err = r.number("offset", 0, 0, 1<<40)
+		a.Start, err = parseStreamStart(in.Offset.Text(), time.Now())
+	} else if in.Offset.Present {
+		skip, err = ops.ParseNumber("offset", in.Offset.Text(), 0, 1<<40)
 	}
 	if err != nil {
 		return nil, nil, err
 	}
 	a.Skip = uint64(skip)
-	if a.Limit, err = r.number("count", browseDefault, 1, maxGetMessages); err != nil {
-		return nil, nil, err
-	}
-	if a.Scan, err = r.number("scan", maxScan, 1, maxScan); err != nil {
-		return nil, nil, err
-	}
-	g := new(getter)
-	if g.truncate, err = r.number("truncate", -1, -1, 1<<30); err != nil {
-		return nil, nil, err
-	}
-	switch r.query("encoding") {
+	g := &getter{truncate: *in.Truncate}
+	switch in.Encoding {
 	case "", "auto":
 	case "base64":
 		g.base64 = true
 	default:
 		return nil, nil, badRequest("Unsupported encoding. Please use auto or base64.")
 	}
-	if r.has("record_key") && !stream {
+	if in.RecordKey != nil && !stream {
 		return nil, nil, badRequest("only the messages of a stream have a record_key; use routing_key or header")
 	}
-	a.Match, err = r.filter()
+	a.Match, err = queryFilter(in)
 	return a, g, err
-}
-
-// number is a whole number of the query.
-func (r *request) number(name string, absent, least, most int) (int, error) {
-	if !r.has(name) {
-		return absent, nil
-	}
-	n, err := strconv.Atoi(r.query(name))
-	if err != nil || n < least || n > most {
-		return 0, badRequestf("%s must be a number from %d to %d", name, least, most)
-	}
-	return n, nil
 }
 
 // browsed shows one message. It copies what it keeps.
@@ -210,18 +186,18 @@ func holderOf(h *broker.Holder, now int64) *api.Unacked {
 }
 
 // listUnacked shows who holds a queue's messages, those first that were delivered first.
-func listUnacked(r *request) error {
+func listUnacked(r *request, input input[ops.UnackedQuery]) error {
 	if _, err := r.queueOf(); err != nil {
 		return err
 	}
-	count, err := r.number("count", unackedDefault, 1, maxUnacked)
+	in, err := input.decode()
 	if err != nil {
 		return err
 	}
 	list := []api.UnackedMessage{}
 	return r.act(func(c *broker.Conn) error {
 		now := time.Now().UnixMilli()
-		e := c.Unacked(r.vars["queue"], count, func(m *broker.Browsed) {
+		e := c.Unacked(r.vars["queue"], in.Count, func(m *broker.Browsed) {
 			list = append(list, api.UnackedMessage{
 				Unacked: *holderOf(m.Holder, now), Sequence: m.Seq, Redelivered: m.Redelivered, PayloadBytes: m.Size,
 			})

@@ -3,13 +3,12 @@ package mgmt
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/valyala/fasthttp"
 
-	"github.com/firemq/firemq/internal/points"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -25,19 +24,6 @@ type Bucket interface {
 	// continues if ctx ends.
 	TakeOver(ctx context.Context) error
 }
-
-// checkedBucket is a Bucket that can refuse a take-over with points.ErrRefused.
-type checkedBucket interface {
-	TakeOverWith(ctx context.Context, overrides points.Overrides) error
-}
-
-// The default and the limit of the parameter "timeout", in seconds. The default is below the usual
-// timeout of a reverse proxy.
-const (
-	bucketWait    = 30
-	takeOverWait  = 120 // includes the wait for another broker's response
-	maxBucketWait = 24 * 60 * 60
-)
 
 func (s *Server) bucketStatus() api.BucketStatus {
 	status := api.BucketStatus{State: api.BucketOff}
@@ -58,42 +44,44 @@ func getBucket(r *request) error {
 	return r.send(fasthttp.StatusOK, body)
 }
 
-func syncBucket(r *request) error { return r.awaitBucket("sync", bucketWait, Bucket.Sync) }
-
-func takeOverBucket(r *request) error {
-	overrides := points.Overrides{Force: r.query("force") == "true", DiscardOffloaded: r.query("discard_offloaded") == "true"}
-	if overrides != (points.Overrides{}) {
-		r.auditDetails = []any{"force", overrides.Force, "discard_offloaded", overrides.DiscardOffloaded}
+func syncBucket(r *request, input input[ops.BucketWait]) error {
+	if r.s.opt.Bucket == nil {
+		return r.noBucket()
 	}
-	return r.awaitBucket("take-over", takeOverWait, func(b Bucket, ctx context.Context) error {
-		if checked, ok := b.(checkedBucket); ok {
-			return checked.TakeOverWith(ctx, overrides)
-		}
-		return b.TakeOver(ctx)
-	})
+	in, err := input.decode()
+	if err != nil {
+		return err
+	}
+	return r.awaitBucket("sync", in.Timeout, Bucket.Sync)
+}
+
+func takeOverBucket(r *request, input input[ops.BucketTakeOver]) error {
+	if r.s.opt.Bucket == nil {
+		return r.noBucket()
+	}
+	in, err := input.decode()
+	if err != nil {
+		return err
+	}
+	return r.awaitBucket("take-over", in.Timeout, Bucket.TakeOver)
+}
+
+func (r *request) noBucket() error {
+	return badRequestf("continuous backup is off on %s; start the broker with --bucket", r.s.opt.Node)
 }
 
 // awaitBucket reports an unfinished upload as an error and not as 202, because a script may discard
 // the broker's disk after a success.
-func (r *request) awaitBucket(name string, wait int, operation func(Bucket, context.Context) error) error {
-	if r.s.opt.Bucket == nil {
-		return badRequestf("continuous backup is off on %s; start the broker with --bucket", r.s.opt.Node)
-	}
-	seconds, err := r.number("timeout", wait, 1, maxBucketWait)
-	if err != nil {
-		return err
-	}
+func (r *request) awaitBucket(name string, seconds int, operation func(Bucket, context.Context) error) error {
 	ctx, cancel := context.WithTimeout(r.s.ctx, time.Duration(seconds)*time.Second)
 	defer cancel()
-	err = operation(r.s.opt.Bucket, ctx)
+	err := operation(r.s.opt.Bucket, ctx)
 	if err == nil {
 		return getBucket(r)
 	}
-	if errors.Is(err, points.ErrRefused) {
-		return failed(fasthttp.StatusConflict, "take_over_refused", err.Error())
-	}
 	// Other requests are audited only on success, but this one can still take effect.
-	r.s.opt.Broker.Audit(r.user.Name, r.RemoteAddr(), "POST "+r.path, append(r.auditDetails, "completed", false)...)
+	r.auditDetails = append(r.auditDetails, "completed", false)
+	r.audit()
 	status := r.s.bucketStatus()
 	switch {
 	case ctx.Err() != nil: // carryOut replaces this if the tenure has ended

@@ -1,7 +1,6 @@
 package mgmt
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -11,7 +10,7 @@ import (
 
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/internal/cluster/status"
-	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 // cluster returns this node's view of its cluster. A standalone broker is one node that leads.
@@ -48,20 +47,13 @@ func (s *Server) unstableFollower() bool {
 
 func getCluster(r *request) error { return r.ok(r.s.cluster()) }
 
-func putMember(r *request) error {
-	b, err := r.body()
-	if err != nil {
-		return err
-	}
-	if err := cmp.Or(known(b, "address"), b.Require("address")); err != nil {
-		return err
-	}
-	address, err := b.Text("address")
+func putMember(r *request, input input[ops.MemberAddress]) error {
+	in, err := input.decode()
 	if err != nil {
 		return err
 	}
 	return r.changeMembers(func(ctx context.Context, name string) error {
-		return r.s.opt.Cluster.Add(ctx, name, address)
+		return r.s.opt.Cluster.Add(ctx, name, in.Address)
 	})
 }
 
@@ -89,27 +81,20 @@ func (r *request) changeMembers(change func(ctx context.Context, name string) er
 
 // transferLeadership runs on the node that received the request. A forwarded request would be
 // disconnected by the handover, and a client that retried it would cause another one.
-func transferLeadership(r *request) error {
+func transferLeadership(r *request, input input[ops.LeaderChoice]) error {
 	if r.s.opt.Transfer == nil {
 		return errStandalone
 	}
-	b, err := r.body()
-	if err != nil {
-		return err
-	}
-	if err := known(b, "node"); err != nil {
-		return err
-	}
-	name, err := b.Text("node")
+	in, err := input.decode()
 	if err != nil {
 		return err
 	}
 	ctx := r.leaveTenure()
-	leader, err := r.s.opt.Transfer(ctx, strings.TrimPrefix(name, nodePrefix))
+	leader, err := r.s.opt.Transfer(ctx, strings.TrimPrefix(in.Node, nodePrefix))
 	if err != nil {
 		return r.clusterFailure(ctx, err)
 	}
-	return r.ok(map[string]string{"leader": leader})
+	return r.ok(ops.Leader{Leader: leader})
 }
 
 // awaitStopTimeout ends one request. The client repeats it, and can show the reason meanwhile.
@@ -196,22 +181,9 @@ func (s *Server) vhostStates() map[string]string {
 	return states
 }
 
-// replicas are the nodes that store every quorum queue.
-type replicas struct {
-	Leader  string   `json:"leader,omitempty" part:"settings"`
-	Members []string `json:"members,omitempty" part:"settings"`
-	Online  []string `json:"online,omitempty" part:"settings"`
-}
-
-// listedQueue is a queue in /api/queues.
-type listedQueue struct {
-	api.Queue
-	replicas
-}
-
-func (s *Server) replicas() replicas {
+func (s *Server) replicas() ops.Replicas {
 	self := []string{s.opt.Node}
-	r := replicas{s.opt.Node, self, self}
+	r := ops.Replicas{Leader: s.opt.Node, Members: self, Online: self}
 	if s.opt.Cluster != nil {
 		r.Members, r.Online = s.opt.Cluster.Status().Names()
 	}

@@ -1,6 +1,7 @@
 package mgmt
 
 import (
+	"cmp"
 	"crypto/tls"
 	"fmt"
 	"net"
@@ -12,6 +13,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/internal/tlsnames"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
@@ -29,8 +31,7 @@ func (r *request) connections() []broker.ConnRef {
 }
 
 // inQueriedVHost applies ?vhost= to connections.
-func (r *request) inQueriedVHost(conns []broker.ConnRef) []broker.ConnRef {
-	vhost := r.query("vhost")
+func inQueriedVHost(vhost string, conns []broker.ConnRef) []broker.ConnRef {
 	return slices.DeleteFunc(conns, func(c broker.ConnRef) bool { return vhost != "" && c.Info().VHost != vhost })
 }
 
@@ -42,22 +43,33 @@ func (r *request) connectionListing(w *stats.View, conns []broker.ConnRef) *list
 	return listingOf(conns, func(c *broker.ConnRef) string { return c.Info().Name }, view).named("name", true)
 }
 
-func listConnections(r *request) error {
+func listVHostConnections(r *request) error {
 	w, err := r.rates()
 	if err != nil {
 		return err
 	}
 	w.RLock()
 	defer w.RUnlock()
-	if _, ok := r.vars["vhost"]; ok {
-		conns := r.connections()
-		items := make([]api.Connection, len(conns))
-		for i := range conns {
-			items[i] = r.connection(w, new(conns[i].View()), jsonview.AllParts)
-		}
-		return plain(r, items)
+	conns := r.connections()
+	items := make([]api.Connection, len(conns))
+	for i := range conns {
+		items[i] = r.connection(w, new(conns[i].View()), jsonview.AllParts)
 	}
-	l := r.connectionListing(w, r.inQueriedVHost(r.connections()))
+	return plain(r, items)
+}
+
+func listConnections(r *request, input input[ops.VHostQuery]) error {
+	in, err := input.decode()
+	if err != nil {
+		return err
+	}
+	w, err := r.rates()
+	if err != nil {
+		return err
+	}
+	w.RLock()
+	defer w.RUnlock()
+	l := r.connectionListing(w, inQueriedVHost(in.VHost, r.connections()))
 	l.searchable = []func(*broker.ConnRef) string{
 		(*broker.ConnRef).User,
 		func(c *broker.ConnRef) string { return providedName(c.Info()) },
@@ -191,20 +203,20 @@ func getConnection(r *request) error {
 }
 
 // closing is the reason that a closed connection's client is told.
-func (r *request) closing() *broker.Error {
-	reason := string(r.Request.Header.Peek("X-Reason"))
-	if reason == "" {
-		reason = "Closed via management plugin"
-	}
-	return &broker.Error{Kind: broker.ConnectionForced, Text: reason}
+func closing(in *ops.CloseReason) *broker.Error {
+	return &broker.Error{Kind: broker.ConnectionForced, Text: cmp.Or(in.Reason, "Closed via management plugin")}
 }
 
-func deleteConnection(r *request) error {
+func deleteConnection(r *request, input input[ops.CloseReason]) error {
 	c, err := r.connectionOf(true)
 	if err != nil {
 		return err
 	}
-	c.Close(r.closing())
+	in, err := input.decode()
+	if err != nil {
+		return err
+	}
+	c.Close(closing(in))
 	return r.done(false)
 }
 
@@ -230,11 +242,15 @@ func listUserConnections(r *request) error {
 	return plain(r, items)
 }
 
-func deleteUserConnections(r *request) error {
+func deleteUserConnections(r *request, input input[ops.CloseReason]) error {
 	if err := r.mayTouchUser(tagAdministrator); err != nil {
 		return err
 	}
-	r.s.opt.Broker.CloseConnections(r.closing(), func(_ *broker.ConnInfo, user string) bool { return user == r.vars["user"] })
+	in, err := input.decode()
+	if err != nil {
+		return err
+	}
+	r.s.opt.Broker.CloseConnections(closing(in), func(_ *broker.ConnInfo, user string) bool { return user == r.vars["user"] })
 	return r.done(false)
 }
 
@@ -247,17 +263,28 @@ func channelsOf(conns []broker.ConnRef) []broker.ChannelRef {
 	return channels
 }
 
-func listChannels(r *request) error {
+func listVHostChannels(r *request) error {
 	w, err := r.rates()
 	if err != nil {
 		return err
 	}
 	w.RLock()
 	defer w.RUnlock()
-	if _, ok := r.vars["vhost"]; ok {
-		return plain(r, r.channelList(w, channelsOf(r.connections())))
+	return plain(r, r.channelList(w, channelsOf(r.connections())))
+}
+
+func listChannels(r *request, input input[ops.VHostQuery]) error {
+	in, err := input.decode()
+	if err != nil {
+		return err
 	}
-	return listingOf(channelsOf(r.inQueriedVHost(r.connections())),
+	w, err := r.rates()
+	if err != nil {
+		return err
+	}
+	w.RLock()
+	defer w.RUnlock()
+	return listingOf(channelsOf(inQueriedVHost(in.VHost, r.connections())),
 		func(c *broker.ChannelRef) string { return stats.ChannelName(c.Connection().Info(), c.Number()) },
 		func(c *broker.ChannelRef, need jsonview.Parts) api.Channel { return r.channel(w, new(c.View()), need) },
 		func(c *broker.ChannelRef) string { return c.Connection().User() },

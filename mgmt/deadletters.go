@@ -2,16 +2,21 @@ package mgmt
 
 import (
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
 // groupDeadLetters counts one page of a queue's ready messages by cause.
-func groupDeadLetters(r *request) error {
+func groupDeadLetters(r *request, input input[ops.BrowseQuery]) error {
 	q, err := r.queueOf()
 	if err != nil {
 		return err
 	}
-	a, _, err := r.browse(false)
+	in, err := input.decode()
+	if err != nil {
+		return err
+	}
+	a, _, err := r.browse(in, false)
 	if err != nil {
 		return err
 	}

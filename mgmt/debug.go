@@ -11,31 +11,36 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"github.com/firemq/firemq/internal/ops"
 )
 
 const maxProfileSeconds = 60
 
-func putLogLevel(r *request) error {
-	body, err := r.body()
+func putLogLevel(r *request, input input[ops.LogLevel]) error {
+	in, err := input.decode()
 	if err != nil {
 		return err
 	}
 	if r.s.opt.SetLogLevel == nil {
 		return badRequest("the program that embeds this broker controls its log level")
 	}
-	level, _ := body["level"].(string)
-	if err := r.s.opt.SetLogLevel(level); err != nil {
+	if err := r.s.opt.SetLogLevel(in.Level); err != nil {
 		return badRequest(err.Error())
 	}
 	return r.done(false)
 }
 
 // getProfile avoids net/http/pprof, which would register itself on an embedding program's mux.
-func getProfile(r *request) error {
+func getProfile(r *request, input input[ops.ProfileQuery]) error {
+	in, err := input.decode()
+	if err != nil {
+		return err
+	}
 	var out bytes.Buffer
 	switch name := r.vars["profile"]; name {
 	case "profile", "mutex", "block":
-		seconds, err := strconv.Atoi(cmp.Or(r.query("seconds"), "10"))
+		seconds, err := strconv.Atoi(cmp.Or(in.Seconds.Text(), "10"))
 		if err != nil || seconds < 1 || seconds > maxProfileSeconds {
 			return badRequestf("seconds must be between 1 and %d", maxProfileSeconds)
 		}
@@ -45,7 +50,7 @@ func getProfile(r *request) error {
 			return r.unavailable(err.Error())
 		}
 	case "heap", "allocs", "goroutine", "threadcreate":
-		debug, err := strconv.Atoi(cmp.Or(r.query("debug"), "0"))
+		debug, err := strconv.Atoi(cmp.Or(in.Debug.Text(), "0"))
 		if err != nil || debug < 0 || debug > 2 {
 			return badRequest("debug must be 0, 1 or 2")
 		}

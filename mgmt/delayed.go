@@ -2,6 +2,7 @@ package mgmt
 
 import (
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -20,20 +21,24 @@ func releaseRetries(r *request) error {
 	})
 }
 
-func browseHeld(r *request) error {
+func browseHeld(r *request, input input[ops.BrowseQuery]) error {
 	x, err := r.exchangeOf()
 	if err != nil {
 		return err
 	}
-	a, g, err := r.browse(false)
+	in, err := input.decode()
+	if err != nil {
+		return err
+	}
+	a, g, err := r.browse(in, false)
 	if err != nil {
 		return err
 	}
 	a.Queue = x.Name
-	if !r.has("state") && r.query("cursor") == "" {
+	if in.State == nil && in.Cursor == "" {
 		a.From = broker.Before(broker.StageDelayed)
 	}
-	return r.browseWith((*broker.Conn).BrowseHeld, a, g)
+	return r.browseWith((*broker.Conn).BrowseHeld, in, a, g)
 }
 
 func purgeHeld(r *request) error {

@@ -78,16 +78,6 @@ func deniedAction(vhost, action string) error {
 	return notAuthorised(fmt.Sprintf("A user with a Kafka Deny ACL on a topic in vhost '%s' cannot %s; ask an administrator without one", vhost, action))
 }
 
-// withoutDeniedTopics is requireNoDeniedTopics for a whole handler.
-func withoutDeniedTopics(action string, h handler) handler {
-	return func(r *request) error {
-		if err := r.requireNoDeniedTopics(action); err != nil {
-			return err
-		}
-		return h(r)
-	}
-}
-
 // ownsLinks reports whether the user's shovels and upstreams must act with its own rights.
 func (r *request) ownsLinks() bool {
 	return !r.user.HasTag(tagAdministrator) || slices.ContainsFunc(r.s.opt.Broker.VHosts(), r.hasDeniedTopics)

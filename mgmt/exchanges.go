@@ -2,6 +2,7 @@ package mgmt
 
 import (
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 	"github.com/firemq/firemq/mgmt/internal/stats"
@@ -64,32 +65,17 @@ func getExchange(r *request) error {
 	return r.ok(api.ExchangeDetail{Exchange: r.exchange(w, &x), Incoming: []any{}, Outgoing: []any{}})
 }
 
-func putExchange(r *request) error {
-	b, err := r.body()
+func putExchange(r *request, input input[ops.ExchangeDeclaration]) error {
+	in, err := input.decode()
 	if err != nil {
 		return err
 	}
-	d := broker.ExchangeDeclare{Name: exchangeSegment(r.vars["exchange"])}
-	if d.Type, err = b.Text("type"); err != nil {
-		return err
-	}
-	if _, there := b["type"]; !there {
-		d.Type = "direct"
+	d := broker.ExchangeDeclare{
+		Name: exchangeSegment(r.vars["exchange"]), Type: in.Type,
+		Durable: in.Durable, AutoDelete: in.AutoDelete, Internal: in.Internal, Args: ops.Table(in.Arguments),
 	}
 	if !broker.IsExchangeType(d.Type) {
 		return badRequestf("invalid exchange type '%s'", d.Type)
-	}
-	if d.Durable, err = b.Bool("durable", false); err != nil {
-		return err
-	}
-	if d.AutoDelete, err = b.Bool("auto_delete", false); err != nil {
-		return err
-	}
-	if d.Internal, err = b.Bool("internal", false); err != nil {
-		return err
-	}
-	if d.Args, err = b.Table("arguments"); err != nil {
-		return err
 	}
 	if err := shortName("exchange", d.Name); err != nil {
 		return err
@@ -103,13 +89,17 @@ func putExchange(r *request) error {
 	})
 }
 
-func deleteExchange(r *request) error {
+func deleteExchange(r *request, input input[ops.ExchangeDeletion]) error {
 	x, err := r.exchangeOf()
 	if err != nil {
 		return err
 	}
+	in, err := input.decode()
+	if err != nil {
+		return err
+	}
 	return r.act(func(c *broker.Conn) error {
-		if e := c.DeleteExchange(x.Name, r.query("if-unused") == "true"); e != nil {
+		if e := c.DeleteExchange(x.Name, in.IfUnused); e != nil {
 			return refusal(e)
 		}
 		return r.done(false)

@@ -8,22 +8,27 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/firemq/firemq/broker/definitions"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 )
 
-func exportAll(r *request) error {
-	return r.download(definitions.Export(r.s.opt.Broker, r.s.opt.Version, r.s.clusterName()))
+func exportAll(r *request, input input[ops.ExportQuery]) error {
+	return r.download(input, definitions.Export(r.s.opt.Broker, r.s.opt.Version, r.s.clusterName()))
 }
 
-func exportVHost(r *request) error {
+func exportVHost(r *request, input input[ops.ExportQuery]) error {
 	if r.known() != nil {
 		return badRequest("vhost_not_found")
 	}
-	return r.download(definitions.ExportVHost(r.s.opt.Broker, r.s.opt.Version, r.vars["vhost"]))
+	return r.download(input, definitions.ExportVHost(r.s.opt.Broker, r.s.opt.Version, r.vars["vhost"]))
 }
 
-func (r *request) download(d any) error {
-	if name := r.query("download"); name != "" {
+func (r *request) download(input input[ops.ExportQuery], d any) error {
+	in, err := input.decode()
+	if err != nil {
+		return err
+	}
+	if name := in.Download; name != "" {
 		name = strings.Map(func(c rune) rune {
 			if c < ' ' || c == '"' || c == '\\' || c == 0x7f {
 				return -1
@@ -32,7 +37,7 @@ func (r *request) download(d any) error {
 		}, name)
 		r.Response.Header.Set("Content-Disposition", "attachment; filename="+name)
 	}
-	body := jsonview.Encode(nil, d, jsonview.ParseColumns(r.query("columns")))
+	body := jsonview.Encode(nil, d, jsonview.ParseColumns(r.common.Columns))
 	etag := fmt.Sprintf(`"%016x"`, xxhash.Sum64(body))
 	r.Response.Header.Set("ETag", etag)
 	if known := string(r.Request.Header.Peek("If-None-Match")); known == "*" || strings.Contains(known, etag) {

@@ -34,12 +34,8 @@ type Endpoint struct{ Method, Path string }
 // AllEndpoints lists the API for the tests that must miss none of it.
 func AllEndpoints() []Endpoint {
 	var list []Endpoint
-	for _, e := range endpoints() {
-		for _, m := range [...]string{"GET", "PUT", "POST", "DELETE"} {
-			if e.handler(m) != nil {
-				list = append(list, Endpoint{m, e.path})
-			}
-		}
+	for _, op := range operations() {
+		list = append(list, Endpoint{op.Method(), op.Path()})
 	}
 	return list
 }

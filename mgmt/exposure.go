@@ -9,6 +9,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/firemq/firemq/internal/forwarded"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
 )
 
@@ -90,7 +91,7 @@ func (r *request) checkScraper() error {
 	if err != nil {
 		return err
 	}
-	return r.authorise(monitoring)
+	return r.authorise(ops.Monitoring)
 }
 
 // checkPolicyChange implements Exposure.LockOperatorPolicies.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/firemq/firemq/broker/policy"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 // featureFlags are the names and descriptions of RabbitMQ's flags whose behaviour FireMQ has.
@@ -47,11 +48,11 @@ func enabledFlags(r *request) map[string]string {
 
 func listFlags(r *request) error {
 	flags := enabledFlags(r)
-	var items []map[string]any
+	var items []ops.FeatureFlag
 	for _, name := range sortedKeys(flags) {
-		items = append(items, map[string]any{
-			"name": name, "desc": flags[name], "doc_url": "", "state": "enabled", "stability": "required",
-			"require_level": "hard", "experiment_level": "supported", "callbacks": []any{}, "provided_by": "rabbit",
+		items = append(items, ops.FeatureFlag{
+			Name: name, Description: flags[name], State: "enabled", Stability: "required",
+			RequireLevel: "hard", ExperimentLevel: "supported", ProvidedBy: "rabbit",
 		})
 	}
 	return r.ok(items)

@@ -39,7 +39,7 @@ func listFederationLinks(onlyDown bool) handler {
 				l.LocalChannel = new(r.channel(w, new(c.View()), jsonview.AllParts))
 			}
 		}
-		if r.query("paginate") == "true" {
+		if r.common.Paginate {
 			slices.SortStableFunc(links, func(a, b api.FederationLink) int { return linkRank(&a) - linkRank(&b) })
 		}
 		return pagedOnRequest(r, links, func(l *api.FederationLink) string { return l.Exchange + l.Queue },

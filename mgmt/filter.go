@@ -12,114 +12,110 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/ops"
 )
 
-// filter is that of the query, nil if it has none: parameters with the names of filterOf's keys. header and
-// property are NAME=VALUE or NAME, and may be given more than once.
-func (r *request) filter() (*broker.Filter, error) {
-	b := make(body)
-	for _, name := range [...]string{"exchange", "routing_key", "record_key", "body", "source_queue", "reason", "older_than", "newer_than", "use_regex"} {
-		if r.has(name) {
-			b[name] = r.query(name)
-		}
-	}
-	for param, key := range map[string]string{"header": "headers", "property": "properties"} {
-		m := make(map[string]any)
-		for _, p := range r.QueryArgs().PeekMulti(param) {
-			name, value, given := strings.Cut(string(p), "=")
-			var condition any
-			if given {
-				condition = value
-			}
-			earlier, _ := m[name].([]any)
-			m[name] = append(earlier, condition)
-		}
-		if len(m) > 0 {
-			b[key] = m
-		}
-	}
-	return filterOf(b)
-}
-
-// filterOf reads a filter, nil for an empty one:
-//
-//	exchange, routing_key     texts; with use_regex routing_key is an expression, as all up to the next
-//	body                      a part of it
-//	source_queue, reason      where and why it was last dead-lettered
-//	headers, properties       objects of name and value; null: it must be there; a list: all must match
-//	older_than, newer_than    seconds, with a precision of milliseconds
-func filterOf(b body) (*broker.Filter, error) {
-	f := new(broker.Filter)
-	regex, err := b.Bool("use_regex", false)
+// queryFilter is filterOf for the parameters of a search.
+func queryFilter(in *ops.BrowseQuery) (*broker.Filter, error) {
+	regex, err := body{"use_regex": in.UseRegex.Value}.Bool("use_regex", false)
 	if err != nil {
 		return nil, err
 	}
-	set := false
-	text := func(key string, to **broker.Text) error {
-		if _, ok := b[key]; !ok {
-			return nil
+	return filterOf(&ops.MessageFilter{
+		Exchange: in.Exchange, RoutingKey: in.RoutingKey, RecordKey: in.RecordKey, Body: in.Body,
+		Headers: namedValues(in.Headers), Properties: namedValues(in.Properties),
+		SourceQueue: in.SourceQueue, Reason: in.Reason,
+		OlderThan: in.OlderThan, NewerThan: in.NewerThan, UseRegex: regex,
+	})
+}
+
+// namedValues converts parameters of the form NAME=VALUE or NAME. A name can occur more than once.
+func namedValues(parameters []string) map[string]any {
+	values := make(map[string]any)
+	for _, p := range parameters {
+		name, value, given := strings.Cut(p, "=")
+		var condition any
+		if given {
+			condition = value
 		}
-		set = true
-		s, err := b.Text(key)
+		earlier, _ := values[name].([]any)
+		values[name] = append(earlier, condition)
+	}
+	return values
+}
+
+// filterOf returns nil for a filter without conditions.
+func filterOf(in *ops.MessageFilter) (*broker.Filter, error) {
+	f := new(broker.Filter)
+	b := filterBuilder{regex: in.UseRegex, now: time.Now().UnixMilli()}
+	err := cmp.Or(
+		b.text(&f.Key, in.RoutingKey), b.text(&f.RecordKey, in.RecordKey), b.text(&f.Body, in.Body),
+		b.text(&f.SourceQueue, in.SourceQueue), b.text(&f.Reason, in.Reason),
+		b.named(&f.Headers, in.Headers), checkPropertyNames(in.Properties), b.named(&f.Properties, in.Properties),
+		b.age(&f.Before, "older_than", in.OlderThan), b.age(&f.After, "newer_than", in.NewerThan))
+	if in.Exchange != nil {
+		f.Exchange = new(exchangeSegment(*in.Exchange))
+		b.conditions++
+	}
+	if err != nil || b.conditions == 0 {
+		return nil, err
+	}
+	return f, nil
+}
+
+// filterBuilder converts the conditions that a filter has, and counts them.
+type filterBuilder struct {
+	regex      bool
+	now        int64 // Unix ms
+	conditions int
+}
+
+func (b *filterBuilder) text(to **broker.Text, value *string) error {
+	if value == nil {
+		return nil
+	}
+	text, e := broker.NewText(*value, b.regex)
+	if e != nil {
+		return refusal(e)
+	}
+	*to = text
+	b.conditions++
+	return nil
+}
+
+func (b *filterBuilder) named(to *[]broker.NamedText, values map[string]any) error {
+	for _, name := range sortedKeys(values) {
+		conditions, err := conditionsOf(name, values[name], b.regex)
 		if err != nil {
 			return err
 		}
-		t, e := broker.NewText(s, regex)
-		if e != nil {
-			return refusal(e)
-		}
-		*to = t
+		*to = append(*to, conditions...)
+		b.conditions++
+	}
+	return nil
+}
+
+// age has a precision of milliseconds.
+func (b *filterBuilder) age(to *int64, key string, value ops.Raw[float64]) error {
+	if !value.Present {
 		return nil
 	}
-	err = cmp.Or(text("routing_key", &f.Key), text("record_key", &f.RecordKey), text("body", &f.Body),
-		text("source_queue", &f.SourceQueue), text("reason", &f.Reason))
-	if err != nil {
-		return nil, err
+	seconds, err := strconv.ParseFloat(fmt.Sprint(cmp.Or(value.Value, "0")), 64)
+	if err != nil || math.IsNaN(seconds) || seconds < 0 || seconds > 1<<40 {
+		return badRequestf("%s must be a number of seconds", key)
 	}
-	if _, ok := b["exchange"]; ok {
-		s, err := b.Text("exchange")
-		if err != nil {
-			return nil, err
-		}
-		if s == "amq.default" {
-			s = ""
-		}
-		set = true
-		f.Exchange = &s
-	}
-	for key, to := range map[string]*[]broker.NamedText{"headers": &f.Headers, "properties": &f.Properties} {
-		m, ok := b[key].(map[string]any)
-		if b[key] != nil && !ok {
-			return nil, badRequest([]any{"not_json_object", key})
-		}
-		for _, name := range sortedKeys(m) {
-			if key == "properties" && !slices.Contains(propertyNames, name) {
-				return nil, badRequestf("%s is not a message property: %s", name, strings.Join(propertyNames, ", "))
-			}
-			conditions, err := conditionsOf(name, m[name], regex)
-			if err != nil {
-				return nil, err
-			}
-			*to = append(*to, conditions...)
-			set = true
+	*to = b.now - int64(math.Round(seconds*1000))
+	b.conditions++
+	return nil
+}
+
+func checkPropertyNames(properties map[string]any) error {
+	for _, name := range sortedKeys(properties) {
+		if !slices.Contains(propertyNames, name) {
+			return badRequestf("%s is not a message property: %s", name, strings.Join(propertyNames, ", "))
 		}
 	}
-	now := time.Now().UnixMilli()
-	for key, to := range map[string]*int64{"older_than": &f.Before, "newer_than": &f.After} {
-		if _, ok := b[key]; !ok {
-			continue
-		}
-		seconds, err := strconv.ParseFloat(fmt.Sprint(cmp.Or(b[key], "0")), 64)
-		if err != nil || math.IsNaN(seconds) || seconds < 0 || seconds > 1<<40 {
-			return nil, badRequestf("%s must be a number of seconds", key)
-		}
-		*to = now - int64(math.Round(seconds*1000))
-		set = true
-	}
-	if !set {
-		return nil, nil
-	}
-	return f, nil
+	return nil
 }
 
 // conditionsOf reads the value, or the list of values, that a header or property must match.
@@ -153,16 +149,3 @@ var propertyNames = func() (names []string) {
 	}
 	return append(names, "delivery_mode", "priority", "timestamp")
 }()
-
-// filterKeys are those of filterOf.
-var filterKeys = []string{"exchange", "routing_key", "body", "headers", "properties", "source_queue", "reason", "older_than", "newer_than", "use_regex"}
-
-// known refuses keys that mean nothing: a misspelt filter must not pick all messages.
-func known(b body, keys ...string) error {
-	for _, k := range sortedKeys(b) {
-		if !slices.Contains(keys, k) {
-			return badRequestf("%s is not known: %s", k, strings.Join(keys, ", "))
-		}
-	}
-	return nil
-}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/firemq/firemq/internal/cluster/status"
 	"github.com/firemq/firemq/internal/forwarded"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
 )
 
@@ -137,8 +138,10 @@ func (s *Server) needsLeader(c *fasthttp.RequestCtx) bool {
 		return string(c.Path()) == "/fire" && !s.refusesClient(c)
 	}
 	e, vars := s.router.find(segments)
-	if e != nil && e.path == "/overview" {
-		return string(c.QueryArgs().Peek("local")) != "true"
+	if e != nil && e.path == ops.GetOverview.Row().Path() {
+		var in ops.OverviewQuery
+		err := ops.Decode(&in, source{&request{RequestCtx: c}}, false)
+		return err != nil || !in.Local
 	}
 	if e == nil || !e.local {
 		return true // a newer leader may know an unknown path

@@ -12,6 +12,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/listeners"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/stats"
 )
@@ -174,18 +175,6 @@ func isMessaging(l api.Listener) bool {
 	return slices.ContainsFunc(listeners.Clients, func(c listeners.Listener) bool { return c.Protocol == l.Protocol })
 }
 
-// expiring is one listener whose certificate ends soon.
-type expiring struct {
-	Node      string   `json:"node"`
-	Protocol  string   `json:"protocol"`
-	Interface string   `json:"interface"`
-	Port      int      `json:"port"`
-	CertFile  string   `json:"certfile"`
-	CAFile    string   `json:"cacertfile"`
-	Expires   []string `json:"certfile_expires_on"`
-	CAExpires []string `json:"cacertfile_expires_on"`
-}
-
 func checkCertificates(r *request) error {
 	within, err := strconv.Atoi(r.vars["within"])
 	if err != nil {
@@ -204,7 +193,7 @@ func checkCertificates(r *request) error {
 	default:
 		return badRequest("Time unit not recognised. Supported units: days, weeks, months, years.")
 	}
-	var expired []expiring
+	var expired []ops.ExpiringListener
 	if r.s.opt.Listeners != nil {
 		for _, l := range r.s.opt.Listeners() {
 			if l.Certificate == nil {
@@ -230,10 +219,10 @@ func checkCertificates(r *request) error {
 	return r.health("Certificates expiring", map[string]any{"expired": expired})
 }
 
-func (s *Server) expiring(l *Listener, c *x509.Certificate) expiring {
+func (s *Server) expiring(l *Listener, c *x509.Certificate) ops.ExpiringListener {
 	host, port, _ := net.SplitHostPort(l.Addr.String())
 	n, _ := strconv.Atoi(port)
-	return expiring{
+	return ops.ExpiringListener{
 		Node: s.opt.Node, Protocol: l.Protocol, Interface: host, Port: n,
 		Expires: []string{c.NotAfter.UTC().Format(time.RFC3339)}, CAExpires: []string{},
 	}

@@ -13,19 +13,20 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/definitions"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
-func importAll(r *request) error { return r.importInto("") }
+func importAll(r *request, input input[ops.Import]) error { return r.importInto(input, "") }
 
-func importVHost(r *request) error {
+func importVHost(r *request, input input[ops.Import]) error {
 	if r.known() != nil {
 		return errVHostMissing
 	}
-	return r.importInto(r.vars["vhost"])
+	return r.importInto(input, r.vars["vhost"])
 }
 
-func (r *request) importInto(vhost string) error {
+func (r *request) importInto(input input[ops.Import], vhost string) error {
 	if err := r.requireNoDeniedTopics("import definitions"); err != nil {
 		return err
 	}
@@ -40,17 +41,20 @@ func (r *request) importInto(vhost string) error {
 	}
 	// A dry run has its own path because an older broker would ignore a parameter and import.
 	o := definitions.ImportOptions{VHost: vhost, DryRun: strings.HasPrefix(r.path, "/check-definitions"), Review: r.review}
-	if r.has("strict") {
-		var err error
-		if o.Strict, err = strconv.ParseBool(r.query("strict")); err != nil {
-			return badRequest("strict must be true or false")
-		}
+	in, err := input.decode()
+	if err != nil {
+		return err
+	}
+	o.Strict, err = strconv.ParseBool(in.Strict.Text())
+	if err != nil {
+		return badRequest("strict must be true or false")
 	}
 	report, err := definitions.Import(r.s.opt.Broker, p, o)
 	if r.review != nil && r.review.Stopped {
 		r.preview.Import = &report
 		return err
 	}
+	r.auditDetails = []any{"objects", auditText(report.Objects)}
 	if o.DryRun && err == nil {
 		return r.ok(report)
 	}

@@ -4,12 +4,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/firemq/firemq/internal/ops"
 )
 
 func FuzzPath(f *testing.F) {
 	f.Add("/queues/%2F/a%2Fb/")
 	f.Add("/../%2e%2E/x")
-	rt := newRouter(endpoints())
+	rt := newRouter(operations())
 	f.Fuzz(func(t *testing.T, path string) {
 		segments, ok := splitPath(path)
 		if !ok {
@@ -34,14 +36,41 @@ var publicPaths = []string{
 
 // TestRoutes: every path leads to its own endpoint, and none is public by mistake.
 func TestRoutes(t *testing.T) {
-	rt := newRouter(endpoints())
-	for _, e := range endpoints() {
+	rt := newRouter(operations())
+	for _, e := range rt.endpoints {
 		segments, _ := splitPath(strings.NewReplacer("{", "", "}", "").Replace(e.path))
 		if got, _ := rt.find(segments); got == nil || got.path != e.path {
 			t.Errorf("%s leads to %v", e.path, got)
 		}
-		if (e.level == public || e.write == public) && !slices.Contains(publicPaths, e.path) {
-			t.Errorf("%s is public", e.path)
+		for _, op := range e.operations {
+			if op.Access == ops.Public && !slices.Contains(publicPaths, e.path) {
+				t.Errorf("%s is public", op.Route)
+			}
+			if op.Local != e.local || e.operation(op.Method()) != op {
+				t.Errorf("%s conflicts with another operation of its path", op.Route)
+			}
+		}
+	}
+}
+
+func TestRowsAreComplete(t *testing.T) {
+	ids := map[string]bool{"": true}
+	for _, op := range operations() {
+		if ids[op.ID] || op.Summary == "" {
+			t.Errorf("%s needs a unique ID and a summary", op.Route)
+		}
+		ids[op.ID] = true
+		if op.Audited() && op.Access == ops.Public {
+			t.Errorf("%s has no user for its audit line", op.Route)
+		}
+		changesUser := op.Method() != "GET" && op.Access == ops.Administrator && strings.Contains(op.Route, "{user}")
+		if changesUser != (op.Event != "") {
+			t.Errorf("%s needs an event exactly if it changes a user", op.Route)
+		}
+		for _, f := range ops.Fields(op.In) {
+			if op.Audited() && f.Place == ops.InBody && f.Audited == f.Secret {
+				t.Errorf("%s: mark %s as either audited or secret", op.Route, f.Name)
+			}
 		}
 	}
 }

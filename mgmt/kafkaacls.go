@@ -8,14 +8,18 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/definitions"
 	"github.com/firemq/firemq/internal/acl"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 )
 
-// listKafkaACLs takes ?user=NAME for the ACLs that apply to one user.
-func listKafkaACLs(r *request) error {
+func listKafkaACLs(r *request, input input[ops.ACLQuery]) error {
+	in, err := input.decode()
+	if err != nil {
+		return err
+	}
 	filters := []acl.Filter{acl.Everything()}
-	if user := r.query("user"); user != "" && user != acl.Wildcard {
+	if user := in.User; user != "" && user != acl.Wildcard {
 		filters = append(filters, acl.Everything())
 		filters[0].Principal = new(acl.UserPrefix + user)
 		filters[1].Principal = new(acl.UserPrefix + acl.Wildcard)
@@ -48,17 +52,21 @@ func (r *request) kafkaACLs(vhost string, op acl.Operation) (*broker.ACLs, error
 	return acls, nil
 }
 
-func createKafkaACLs(r *request) error { return r.changeKafkaACLs("acl.create", (*broker.ACLs).Create) }
-func deleteKafkaACLs(r *request) error { return r.changeKafkaACLs("acl.delete", (*broker.ACLs).Delete) }
+func createKafkaACLs(r *request, input input[ops.ACLChange]) error {
+	return r.changeKafkaACLs(input, "acl.create", (*broker.ACLs).Create)
+}
+func deleteKafkaACLs(r *request, input input[ops.ACLChange]) error {
+	return r.changeKafkaACLs(input, "acl.delete", (*broker.ACLs).Delete)
+}
 
 // changeKafkaACLs responds with the ACLs that have changed, so that a mistake can be undone.
-func (r *request) changeKafkaACLs(action string, change func(*broker.ACLs, []*acl.ACL) ([]*acl.ACL, *broker.Error)) error {
+func (r *request) changeKafkaACLs(input input[ops.ACLChange], action string, change func(*broker.ACLs, []*acl.ACL) ([]*acl.ACL, *broker.Error)) error {
 	vhost := r.vars["vhost"]
 	acls, err := r.kafkaACLs(vhost, acl.Alter)
 	if err != nil {
 		return err
 	}
-	requested, err := r.requestedACLs()
+	requested, err := requestedACLs(input)
 	if err != nil {
 		return err
 	}
@@ -79,12 +87,12 @@ func (r *request) changeKafkaACLs(action string, change func(*broker.ACLs, []*ac
 	return nil
 }
 
-func (r *request) requestedACLs() (requested []*acl.ACL, _ error) {
-	b, err := r.body()
+func requestedACLs(input input[ops.ACLChange]) (requested []*acl.ACL, _ error) {
+	in, err := input.decode()
 	if err != nil {
 		return nil, err
 	}
-	objects, isList := b["acls"].([]any)
+	objects, isList := in.ACLs.Value.([]any)
 	if !isList {
 		return nil, badRequest(`the body needs a list named "acls"`)
 	}

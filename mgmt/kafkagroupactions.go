@@ -11,6 +11,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/acl"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 	"github.com/firemq/firemq/session/kafka"
@@ -29,7 +30,7 @@ func deleteKafkaGroup(r *request) error {
 }
 
 // resetKafkaOffsets responds with the old and new offsets, so that a mistake can be undone.
-func resetKafkaOffsets(r *request) error {
+func resetKafkaOffsets(r *request, input input[ops.OffsetReset]) error {
 	var resets []api.KafkaReset
 	err := r.changeKafkaState(acl.Read, acl.Group, func(c *broker.Conn, groups *kafka.Coordinator) error {
 		// A reset of nothing checks the group, before a search by time reads the disk.
@@ -37,21 +38,17 @@ func resetKafkaOffsets(r *request) error {
 		if err != nil {
 			return err
 		}
-		b, err := r.body()
-		if err != nil {
-			return err
-		}
-		dryRun, err := b.Bool("dry_run", false)
+		in, err := input.decode()
 		if err != nil {
 			return err
 		}
 		committed := groups.Offsets(r.vars["name"])
-		offsets, err := r.requestedOffsets(c, b, committed)
+		offsets, err := r.requestedOffsets(c, in, committed)
 		if err != nil {
 			return err
 		}
 		resets = describeResets(committed, offsets)
-		if dryRun {
+		if in.DryRun {
 			return nil
 		}
 		return r.groupFailure(groups.Reset(r.vars["name"], offsets))
@@ -112,20 +109,16 @@ func (r *request) groupFailure(code int16) error {
 }
 
 // requestedOffsets returns the new offset of each partition that the body selects.
-func (r *request) requestedOffsets(c *broker.Conn, b body, committed []kafka.GroupOffset) ([]kafka.GroupOffset, error) {
-	seek, err := parseOffsetTarget(fmt.Sprint(b["to"]), r.s.ctx.Done())
+func (r *request) requestedOffsets(c *broker.Conn, in *ops.OffsetReset, committed []kafka.GroupOffset) ([]kafka.GroupOffset, error) {
+	seek, err := parseOffsetTarget(in.To.String(), r.s.ctx.Done())
 	if err != nil {
 		return nil, err
 	}
-	topic, err := b.Text("topic")
-	if err != nil {
-		return nil, err
+	topics := committedTopics(committed)
+	if in.Topic != nil {
+		topics = []string{*in.Topic}
 	}
-	topics := []string{topic}
-	if _, named := b["topic"]; !named {
-		topics = committedTopics(committed)
-	}
-	offsets, err := r.partitionsOf(c, topics, b)
+	offsets, err := r.partitionsOf(c, topics, in.Partition)
 	if err != nil {
 		return nil, err
 	}
@@ -150,12 +143,8 @@ func committedTopics(sorted []kafka.GroupOffset) (topics []string) {
 
 // partitionsOf lists the online partitions of topics, or only the one that the body names. The user
 // must be able to read them all.
-func (r *request) partitionsOf(c *broker.Conn, topics []string, b body) (found []kafka.GroupOffset, err error) {
-	only, err := b.Int("partition", 0)
-	if err != nil {
-		return nil, err
-	}
-	_, single := b["partition"]
+func (r *request) partitionsOf(c *broker.Conn, topics []string, only *int) (found []kafka.GroupOffset, err error) {
+	single := only != nil
 	if single && len(topics) > 1 {
 		return nil, badRequest("the group reads several topics; name the topic of the partition")
 	}
@@ -168,11 +157,11 @@ func (r *request) partitionsOf(c *broker.Conn, topics []string, b body) (found [
 		if t == nil {
 			return nil, badRequest(fmt.Sprintf("no Kafka topic '%s' in vhost '%s'", name, r.vars["vhost"]))
 		}
-		if single && (only < 0 || only >= len(t.Partitions)) {
+		if single && (*only < 0 || *only >= len(t.Partitions)) {
 			return nil, badRequest(fmt.Sprintf("topic '%s' has only the partitions 0 to %d", name, len(t.Partitions)-1))
 		}
 		for i, stream := range t.Partitions {
-			if stream == nil || single && i != only {
+			if stream == nil || single && i != *only {
 				continue
 			}
 			if e := c.Rights().AdmitPartition(acl.Read, stream.Name(), t.Foreign(i)); e != nil {

@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 	"github.com/firemq/firemq/mgmt/internal/stats"
@@ -20,13 +21,17 @@ func (s *Server) kafkaHub() *kafka.Hub {
 
 // withKafkaGroups passes respond the groups that the request selects and the user may see. Their rows
 // need further permission checks, so the groups are valid only during that call.
-func (r *request) withKafkaGroups(respond func([]stats.KafkaGroup) error) error {
+func (r *request) withKafkaGroups(input input[ops.KafkaGroupQuery], respond func([]stats.KafkaGroup) error) error {
 	hub := r.s.kafkaHub()
 	if hub == nil {
 		return r.unavailable(errLeaderChanged.Error())
 	}
+	in, err := input.decode()
+	if err != nil {
+		return err
+	}
 	var groups []stats.KafkaGroup
-	name, stream, onlyTopic := r.vars["name"], r.query("stream"), r.query("topic")
+	name, stream, onlyTopic := r.vars["name"], in.Stream, in.Topic
 	for _, vhost := range r.visible() {
 		v := r.kafkaViewer(vhost)
 		if v == nil {
@@ -79,23 +84,23 @@ func viewKafkaGroup(g *stats.KafkaGroup, need jsonview.Parts) api.KafkaGroup {
 }
 
 // listKafkaGroups has pages only with ?paginate=true; see pagedOnRequest.
-func listKafkaGroups(r *request) error {
-	return r.withKafkaGroups(func(groups []stats.KafkaGroup) error {
-		if r.query("paginate") == "true" {
+func listKafkaGroups(r *request, input input[ops.KafkaGroupQuery]) error {
+	return r.withKafkaGroups(input, func(groups []stats.KafkaGroup) error {
+		if r.common.Paginate {
 			return list(r, groups, func(g *stats.KafkaGroup) string { return g.Name }, viewKafkaGroup,
 				func(g *stats.KafkaGroup) string { return strings.Join(g.Topics, " ") })
 		}
-		if field := r.query("sort"); field != "" {
-			groups = jsonview.SortBy(groups, field, r.query("sort_reverse") == "true", len(groups), viewKafkaGroup)
+		if field := r.common.Sort; field != "" {
+			groups = jsonview.SortBy(groups, field, r.common.SortReverse.Text() == "true", len(groups), viewKafkaGroup)
 		}
-		columns := jsonview.ParseColumns(r.query("columns"))
+		columns := jsonview.ParseColumns(r.common.Columns)
 		need := jsonview.PartsOf[api.KafkaGroup](columns)
 		return r.items(jsonview.EncodeList(nil, groups, func(g *stats.KafkaGroup) api.KafkaGroup { return viewKafkaGroup(g, need) }, columns))
 	})
 }
 
-func getKafkaGroup(r *request) error {
-	return r.withKafkaGroups(func(groups []stats.KafkaGroup) error {
+func getKafkaGroup(r *request, input input[ops.KafkaGroupQuery]) error {
+	return r.withKafkaGroups(input, func(groups []stats.KafkaGroup) error {
 		if len(groups) == 0 {
 			return missing
 		}

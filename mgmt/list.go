@@ -66,10 +66,10 @@ func (l *listing[S, T]) respond(r *request) error {
 	if err != nil {
 		return err
 	}
-	columns := jsonview.ParseColumns(r.query("columns"))
+	columns := jsonview.ParseColumns(r.common.Columns)
 	need := jsonview.PartsOf[T](columns)
 	whole := func(item *S) T { return l.view(item, need) }
-	if !r.has("page") {
+	if !r.common.Page.Present {
 		return r.items(jsonview.EncodeList(nil, items, whole, columns))
 	}
 	p.ItemCount = len(items)
@@ -92,7 +92,7 @@ func (l *listing[S, T]) pick(r *request, p *api.Page[T]) (items []S, err error) 
 		return nil, err
 	}
 	from, to := 0, math.MaxInt
-	if r.has("page") {
+	if r.common.Page.Present {
 		p.Page, p.PageSize, err = r.pageOf()
 		if err != nil {
 			return nil, err
@@ -117,14 +117,14 @@ func (l *listing[S, T]) pick(r *request, p *api.Page[T]) (items []S, err error) 
 // orderOf applies ?sort= and ?sort_reverse=.
 func (l *listing[S, T]) orderOf(r *request) (jsonview.Order[S], error) {
 	order := jsonview.Order[S]{Default: l.order}
-	switch r.query("sort_reverse") {
+	switch r.common.SortReverse.Text() {
 	case "", "false":
 	case "true":
 		order.Reverse = true
 	default:
 		return order, badRequest("sort_reverse must be true or false")
 	}
-	switch field := r.query("sort"); {
+	switch field := r.common.Sort; {
 	case field == "":
 	case field != l.nameField:
 		if l.key != nil {
@@ -175,6 +175,7 @@ func (l *listing[S, T]) first(filters []filter[S], order jsonview.Order[S], n in
 // filter is a query parameter that one of an item's fields must match.
 type filter[S any] struct {
 	parameter string
+	text      string
 	fields    []func(*S) string
 	matches   func(string) (bool, error)
 }
@@ -182,14 +183,13 @@ type filter[S any] struct {
 // filters returns those of ?name= and ?search=.
 func (l *listing[S, T]) filters(r *request) (filters []filter[S], err error) {
 	for _, f := range []filter[S]{
-		{parameter: "name", fields: []func(*S) string{l.name}},
-		{parameter: "search", fields: append(slices.Clip(l.searchable), l.name)},
+		{parameter: "name", text: r.common.Name, fields: []func(*S) string{l.name}},
+		{parameter: "search", text: r.common.Search, fields: append(slices.Clip(l.searchable), l.name)},
 	} {
-		text := r.query(f.parameter)
-		if text == "" || l.name == nil {
+		if f.text == "" || l.name == nil {
 			continue
 		}
-		f.matches, err = nameFilter(r, text)
+		f.matches, err = nameFilter(r, f.text)
 		if err != nil {
 			return nil, err
 		}
@@ -217,16 +217,16 @@ func passesAll[S any](filters []filter[S], item *S) (bool, error) {
 
 // plain answers with a list that has no pages and no filter.
 func plain[T any](r *request, items []T) error {
-	if field := r.query("sort"); field != "" {
-		items = jsonview.SortBy(items, field, r.query("sort_reverse") == "true", len(items), func(item *T, _ jsonview.Parts) T { return *item })
+	if field := r.common.Sort; field != "" {
+		items = jsonview.SortBy(items, field, r.common.SortReverse.Text() == "true", len(items), func(item *T, _ jsonview.Parts) T { return *item })
 	}
-	return r.items(jsonview.EncodeList(nil, items, itself, jsonview.ParseColumns(r.query("columns"))))
+	return r.items(jsonview.EncodeList(nil, items, itself, jsonview.ParseColumns(r.common.Columns)))
 }
 
 // pagedOnRequest is list with ?paginate=true, and otherwise plain. Existing clients of these
 // endpoints expect an array even if they send ?page=.
 func pagedOnRequest[T any](r *request, all []T, name func(*T) string, searchable ...func(*T) string) error {
-	if r.query("paginate") != "true" {
+	if !r.common.Paginate {
 		return plain(r, all)
 	}
 	return list(r, all, name, func(item *T, _ jsonview.Parts) T { return *item }, searchable...)
@@ -241,7 +241,7 @@ func (r *request) items(list []byte) error { return r.send(fasthttp.StatusOK, li
 // page answers with a page: the columns are those of its items.
 func (r *request) page(p any) error {
 	var c jsonview.Columns
-	if items := jsonview.ParseColumns(r.query("columns")); items != nil {
+	if items := jsonview.ParseColumns(r.common.Columns); items != nil {
 		c = jsonview.Columns{"items": items}
 		for _, k := range [...]string{"total_count", "item_count", "filtered_count", "page", "page_size", "page_count"} {
 			c[k] = nil
@@ -252,13 +252,13 @@ func (r *request) page(p any) error {
 
 func (r *request) pageOf() (page, size int, err error) {
 	invalid := failed(400, "bad_request", "Pagination parameters are invalid")
-	page, e := strconv.Atoi(r.query("page"))
+	page, e := strconv.Atoi(r.common.Page.Text())
 	if e != nil {
 		return 0, 0, invalid
 	}
 	size, shown := pageSizeDefault, "undefined"
-	if r.has("page_size") {
-		shown = r.query("page_size")
+	if r.common.PageSize.Present {
+		shown = r.common.PageSize.Text()
 		if size, e = strconv.Atoi(shown); e != nil {
 			return 0, 0, invalid
 		}
@@ -275,7 +275,7 @@ func nameFilter(r *request, filter string) (func(string) (bool, error), error) {
 	if len(filter) > maxPattern {
 		return nil, badRequestf("name filter is longer than %d bytes", maxPattern)
 	}
-	if r.query("use_regex") == "true" {
+	if r.common.UseRegex {
 		re, err := pattern.Compile("(?i)" + filter)
 		if err != nil {
 			return nil, badRequest("Pagination parameters are invalid")

@@ -36,6 +36,9 @@ func rowListing(n int, views *int) ([]listedRow, *listing[listedRow, listedRow])
 func requestPage(l *listing[listedRow, listedRow], query string) (p api.Page[listedRow], err error) {
 	r := &request{RequestCtx: new(fasthttp.RequestCtx)}
 	r.Request.SetRequestURI("/?" + query)
+	if err := r.decodeCommon(); err != nil {
+		return p, err
+	}
 	p.Items, err = l.pick(r, &p)
 	return p, err
 }

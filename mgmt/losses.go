@@ -1,5 +1,7 @@
 package mgmt
 
+import "github.com/firemq/firemq/internal/ops"
+
 // deleteLosses acknowledges the losses behind the findings journal-damaged, messages-corrupt and
 // offload-objects-lost.
 func deleteLosses(r *request) error {
@@ -12,7 +14,7 @@ func deleteLosses(r *request) error {
 		}
 	}
 	r.s.opt.Broker.AcknowledgeCorrupt()
-	return r.ok(map[string]int{"acknowledged": n})
+	return r.ok(ops.Acknowledged{Acknowledged: n})
 }
 
 func (s Storage) acknowledge() (int, error) {

@@ -12,6 +12,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
@@ -46,8 +47,8 @@ func (o *outcome) Cancelled(*broker.Consumer, *broker.Error) {}
 func (o *outcome) Committed()                                {}
 func (o *outcome) Answer([]byte)                             {}
 
-func publish(r *request) error {
-	b, err := r.body()
+func publish(r *request, input input[ops.NewMessage]) error {
+	_, err := input.object()
 	if err != nil {
 		return err
 	}
@@ -55,26 +56,23 @@ func publish(r *request) error {
 	if err != nil {
 		return failed(404, "not_found", "exchange_not_found")
 	}
-	if err := b.Require("routing_key", "properties", "payload", "payload_encoding"); err != nil {
-		return err
-	}
-	key, err := b.Text("routing_key")
+	in, err := input.decode()
 	if err != nil {
 		return err
 	}
-	if err := shortName("routing key", key); err != nil {
+	if err := shortName("routing key", in.RoutingKey); err != nil {
 		return err
 	}
-	payload, err := payloadOf(b)
+	payload, err := payloadOf(in.Payload, in.PayloadEncoding)
 	if err != nil {
 		return err
 	}
-	props, err := propertiesOf(b["properties"])
+	props, err := propertiesOf(in.Properties.Value)
 	if err != nil {
 		return err
 	}
 	return r.publishConfirmed(func(c *broker.Conn) (*broker.Publish, error) {
-		return c.NewPublish(props, x.Name, key, payload), nil
+		return c.NewPublish(props, x.Name, in.RoutingKey, payload), nil
 	})
 }
 
@@ -120,7 +118,7 @@ func (r *request) publishConfirmed(build func(*broker.Conn) (*broker.Publish, er
 		if e != nil {
 			return badRequest("rejected Unable to publish message. Check queue limits.")
 		}
-		return r.ok(map[string]bool{"routed": !out.returned})
+		return r.ok(ops.Routed{Routed: !out.returned})
 	})
 }
 
@@ -142,12 +140,12 @@ func replyText(e *broker.Error) string {
 	return code + " - " + e.Text
 }
 
-func payloadOf(b body) ([]byte, error) {
-	encoding, err := b.Text("payload_encoding")
-	if err != nil {
-		return nil, err
+func payloadOf(payload, payloadEncoding ops.Raw[string]) ([]byte, error) {
+	encoding, ok := payloadEncoding.Value.(string)
+	if !ok && payloadEncoding.Value != nil {
+		return nil, badRequest([]string{"not_string", "payload_encoding"})
 	}
-	text, ok := b["payload"].(string)
+	text, ok := payload.Value.(string)
 	if !ok {
 		return nil, badRequest("payload_not_string")
 	}
@@ -260,27 +258,19 @@ type getter struct {
 	failed          bool // the requeue counts as a failed delivery
 }
 
-func getterOf(b body) (g getter, err error) {
-	if err := b.Require("ackmode", "count", "encoding"); err != nil {
-		return g, err
-	}
-	ackmode, _ := b.Text("ackmode")
-	mode, ok := ackModes[ackmode]
+func getterOf(in *ops.Fetch) (g getter, err error) {
+	mode, ok := ackModes[in.AckMode]
 	if !ok {
-		return g, badRequestf("Invalid ackmode value: %s. Valid values are: ack_requeue_true, ack_requeue_false, reject_requeue_true, reject_requeue_false", ackmode)
+		return g, badRequestf("Invalid ackmode value: %s. Valid values are: ack_requeue_true, ack_requeue_false, reject_requeue_true, reject_requeue_false", in.AckMode)
 	}
 	g.noAck, g.requeue = mode.noAck, mode.requeue
-	g.failed = ackmode == "reject_requeue_true"
-	if g.count, err = b.Int("count", 0); err != nil {
-		return g, err
-	}
+	g.failed = in.AckMode == "reject_requeue_true"
+	g.count = in.Count
 	if g.count < 0 || g.count > maxGetMessages {
 		g.count = maxGetMessages
 	}
-	if g.truncate, err = b.Int("truncate", -1); err != nil {
-		return g, err
-	}
-	switch encoding, _ := b.Text("encoding"); encoding {
+	g.truncate = *in.Truncate
+	switch in.Encoding {
 	case "auto":
 	case "base64":
 		g.base64 = true
@@ -290,15 +280,19 @@ func getterOf(b body) (g getter, err error) {
 	return g, nil
 }
 
-func getMessages(r *request) error {
-	b, err := r.body()
+func getMessages(r *request, input input[ops.Fetch]) error {
+	_, err := input.object()
 	if err != nil {
 		return err
 	}
 	if _, err := r.queueOf(); err != nil {
 		return failed(404, "not_found", "queue_not_found")
 	}
-	g, err := getterOf(b)
+	in, err := input.decode()
+	if err != nil {
+		return err
+	}
+	g, err := getterOf(in)
 	if err != nil {
 		return err
 	}
@@ -355,7 +349,7 @@ func getMessages(r *request) error {
 		if g.requeue {
 			return r.ok(list)
 		}
-		r.put(fasthttp.StatusOK, jsonview.Encode(nil, list, jsonview.ParseColumns(r.query("columns")))) // they are in no queue any more
+		r.put(fasthttp.StatusOK, jsonview.Encode(nil, list, jsonview.ParseColumns(r.common.Columns))) // they are in no queue any more
 		return nil
 	})
 }

@@ -1,6 +1,7 @@
 // Package mgmt serves RabbitMQ's management API, the UI, metrics and health checks over HTTP.
 //
-// It holds the routing (routes.go, endpoints.go) and the handlers, one file per resource. A handler
+// Package internal/ops declares the operations, and endpoints.go binds a handler to each. This
+// package holds the routing (routes.go) and the handlers, one file per resource. A handler
 // that changes something acts through a broker.Conn of the requesting user, so permissions apply.
 // Handlers run on their connection's goroutine and may wait for the disk.
 //
@@ -213,7 +214,7 @@ func listen(addr string, o Options, timeouts httpd.Timeouts) (*Server, error) {
 	if o.Node == "" {
 		o.Node = NodeName()
 	}
-	s := &Server{opt: o, started: time.Now(), addr: bound, router: newRouter(endpoints())}
+	s := &Server{opt: o, started: time.Now(), addr: bound, router: newRouter(operations())}
 	s.opt.Broker = nil // it belongs to a tenure
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.http = httpd.New(httpd.Options{

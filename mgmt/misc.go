@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/internal/stats"
 )
 
@@ -13,7 +14,7 @@ import (
 func index(r *request) error {
 	var text strings.Builder
 	text.WriteString("FireMQ's RabbitMQ-compatible HTTP API. See docs/http-api.md for details.\n\n")
-	for _, e := range endpoints() {
+	for _, e := range r.s.router.endpoints {
 		fmt.Fprintf(&text, "%s%s: %s\n", apiPrefix, e.path, e.allow())
 	}
 	r.SetContentType("text/plain; charset=utf-8")
@@ -26,7 +27,7 @@ func emptyList(r *request) error { return r.ok([]any{}) }
 func nothing(r *request) error { return r.done(false) }
 
 // login of the UI: a cookie with the credentials.
-func postLogin(r *request) error {
+func postLogin(r *request, _ input[ops.Credentials]) error {
 	name, password := string(r.FormValue("username")), string(r.FormValue("password"))
 	u, f := r.login(name, password)
 	if f != nil {
@@ -45,24 +46,16 @@ func logout(r *request) error {
 	return r.done(false)
 }
 
-// attemptsOf are the logins of one protocol.
-type attemptsOf struct {
-	Protocol  string `json:"protocol"`
-	Attempts  uint64 `json:"auth_attempts"`
-	Failed    uint64 `json:"auth_attempts_failed"`
-	Succeeded uint64 `json:"auth_attempts_succeeded"`
-}
-
 func listAttempts(r *request) error {
 	if err := r.thisNode(); err != nil {
 		return err
 	}
-	items := []attemptsOf{}
+	items := []ops.LoginAttempts{}
 	for p, n := range r.s.opt.Broker.Logins() {
 		ok, bad := n.Succeeded.Load(), n.Failed.Load()
-		items = append(items, attemptsOf{stats.ProtocolLabel(p), ok + bad, bad, ok})
+		items = append(items, ops.LoginAttempts{Protocol: stats.ProtocolLabel(p), Attempts: ok + bad, Failed: bad, Succeeded: ok})
 	}
-	slices.SortStableFunc(items, func(a, b attemptsOf) int { return strings.Compare(a.Protocol, b.Protocol) })
+	slices.SortStableFunc(items, func(a, b ops.LoginAttempts) int { return strings.Compare(a.Protocol, b.Protocol) })
 	return plain(r, items)
 }
 

@@ -10,7 +10,6 @@ import (
 	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/internal/moves"
-	"github.com/firemq/firemq/mgmt/api"
 )
 
 // The routes with which "firemq migrate" moves messages into this broker.
@@ -23,18 +22,20 @@ type passes interface {
 	DeletePass(vhost, name string) bool
 }
 
-// onPass passes the key of the pass into the path's queue.
-func onPass(handle func(r *request, all passes, vhost, name string) error) handler {
-	return func(r *request) error {
-		all, ok := r.s.opt.Shovels.(passes)
-		if !ok {
-			return missing
-		}
-		return handle(r, all, r.vars["vhost"], moves.ShovelName(r.vars["queue"]))
+// pass returns the key of the pass into the path's queue.
+func (r *request) pass() (all passes, vhost, name string, err error) {
+	all, ok := r.s.opt.Shovels.(passes)
+	if !ok {
+		return nil, "", "", missing
 	}
+	return all, r.vars["vhost"], moves.ShovelName(r.vars["queue"]), nil
 }
 
-func getMove(r *request, all passes, vhost, name string) error {
+func getMove(r *request) error {
+	all, vhost, name, err := r.pass()
+	if err != nil {
+		return err
+	}
 	status := moves.Status{Pass: all.Pass(vhost, name)} // first, so that the tally covers its messages
 	if q, err := r.queueOf(); err == nil {
 		status.Queue = new(q.Tally())
@@ -42,13 +43,17 @@ func getMove(r *request, all passes, vhost, name string) error {
 	return r.ok(status)
 }
 
-func putMove(r *request, all passes, vhost, name string) error {
+func putMove(r *request, input input[moves.Request]) error {
+	all, vhost, name, err := r.pass()
+	if err != nil {
+		return err
+	}
 	q, err := r.queueOf()
 	if err != nil {
 		return err
 	}
-	var body moves.Request
-	if err := api.Decode(r.PostBody(), &body); err != nil {
+	body, err := input.unmarshal()
+	if err != nil {
 		return badRequestf("invalid pass: %s", err)
 	}
 	config, err := linkdef.ParseMove(vhost, q.Name(), body)
@@ -74,7 +79,11 @@ func putMove(r *request, all passes, vhost, name string) error {
 	return r.done(true)
 }
 
-func stopMove(r *request, all passes, vhost, name string) error {
+func stopMove(r *request) error {
+	all, vhost, name, err := r.pass()
+	if err != nil {
+		return err
+	}
 	all.StopPass(vhost, name)
 	return r.done(false)
 }
@@ -88,9 +97,9 @@ func renewQueue(r *request) error {
 	return r.done(false)
 }
 
-func checkMoves(r *request) error {
-	var body moves.Question
-	if err := api.Decode(r.PostBody(), &body); err != nil {
+func checkMoves(r *request, input input[moves.Question]) error {
+	body, err := input.unmarshal()
+	if err != nil {
 		return badRequestf("invalid arrivals: %s", err)
 	}
 	b := r.s.opt.Broker

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/stats"
 )
@@ -47,7 +48,7 @@ func platform() string { return "Go " + runtime.Version() }
 // cryptoVersion is what does the cryptography, in the place of OpenSSL.
 func cryptoVersion() string { return "Go crypto " + runtime.Version() }
 
-func overview(r *request) error {
+func overview(r *request, _ input[ops.OverviewQuery]) error {
 	w, err := r.rates()
 	if err != nil {
 		return err
@@ -257,11 +258,15 @@ func (r *request) thisNode() error {
 	return nil
 }
 
-func getNode(r *request) error {
+func getNode(r *request, input input[ops.NodeQuery]) error {
 	if n, ok := r.s.peer(r.vars["node"]); ok {
 		return r.ok(peerView(n))
 	}
 	if err := r.thisNode(); err != nil {
+		return err
+	}
+	in, err := input.decode()
+	if err != nil {
 		return err
 	}
 	w, err := r.rates()
@@ -271,10 +276,10 @@ func getNode(r *request) error {
 	w.RLock()
 	defer w.RUnlock()
 	n := r.nodeOf(w)
-	if r.query("memory") == "true" {
+	if in.Memory {
 		n["memory"] = r.s.memory().Breakdown()
 	}
-	if r.query("binary") == "true" {
+	if in.Binary {
 		n["binary"] = stats.Binaries(r.s.opt.Broker.Memory())
 	}
 	return r.ok(n)

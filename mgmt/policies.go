@@ -9,6 +9,7 @@ import (
 	"github.com/firemq/firemq/broker/definitions"
 	"github.com/firemq/firemq/internal/acl"
 	"github.com/firemq/firemq/internal/linkdef"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 )
@@ -46,12 +47,12 @@ func getPolicy(operator bool) handler {
 	}
 }
 
-func putPolicy(operator bool) handler {
-	return func(r *request) error {
+func putPolicy(operator bool) func(*request, input[ops.PolicyChange]) error {
+	return func(r *request, input input[ops.PolicyChange]) error {
 		if r.known() != nil {
 			return errVHostMissing
 		}
-		b, err := r.body()
+		b, err := input.object()
 		if err != nil {
 			return err
 		}
@@ -128,8 +129,8 @@ func getParameter(r *request) error {
 	return r.ok(p)
 }
 
-func putParameter(r *request) error {
-	b, err := r.body()
+func putParameter(r *request, input input[ops.ParameterChange]) error {
+	_, err := input.object()
 	if err != nil {
 		return err
 	}
@@ -141,14 +142,15 @@ func putParameter(r *request) error {
 	default:
 		return badRequestf("Validation failed\n\ncomponent %s not found\n", component)
 	}
-	if err := b.Require("value"); err != nil {
+	in, err := input.decode()
+	if err != nil {
 		return err
 	}
 	if component == linkdef.ComponentUpstreamSet {
-		return r.putLink(component, b["value"])
+		return r.putLink(component, in.Value.Value)
 	}
-	value, ok := b["value"].(map[string]any)
-	if list, isList := b["value"].([]any); isList && len(list) == 0 {
+	value, ok := in.Value.Value.(map[string]any)
+	if list, isList := in.Value.Value.([]any); isList && len(list) == 0 {
 		ok = true // an empty object of some languages
 	}
 	if !ok {
@@ -157,6 +159,7 @@ func putParameter(r *request) error {
 	if linkdef.IsComponent(component) {
 		return r.putLink(component, value)
 	}
+	r.auditDetails = []any{"value", auditText(value)} // only links have passwords
 	if component == componentOperatorPolicy {
 		if !r.user.HasTag(tagAdministrator) {
 			return notAuthorised("Not administrator user")
@@ -247,18 +250,15 @@ func getGlobal(r *request) error {
 	return missing
 }
 
-func putGlobal(r *request) error {
+func putGlobal(r *request, input input[ops.GlobalParameterChange]) error {
 	if r.vars["name"] == acl.DefaultParameter {
 		return badRequest("this global parameter is reserved; use the setting kafka.acl_requests")
 	}
-	b, err := r.body()
+	in, err := input.decode()
 	if err != nil {
 		return err
 	}
-	if _, ok := b["value"]; !ok { // null is one
-		return b.Require("value")
-	}
-	value := jsonview.Encode(nil, b["value"], nil)
+	value := jsonview.Encode(nil, in.Value.Value, nil)
 	if err := definitions.CheckSize("global parameter", len(r.vars["name"])+len(value)); err != nil {
 		return err
 	}
@@ -275,23 +275,16 @@ func deleteGlobal(r *request) error {
 	return r.done(false)
 }
 
-func getClusterName(r *request) error { return r.ok(map[string]string{"name": r.s.clusterName()}) }
+func getClusterName(r *request) error { return r.ok(ops.ClusterName{Name: r.s.clusterName()}) }
 
-func putClusterName(r *request) error {
-	b, err := r.body()
+func putClusterName(r *request, input input[ops.ClusterName]) error {
+	in, err := input.decode()
 	if err != nil {
 		return err
 	}
-	if err := b.Require("name"); err != nil {
+	if err := definitions.CheckSize("name", len(in.Name)); err != nil {
 		return err
 	}
-	name, err := b.Text("name")
-	if err != nil {
-		return err
-	}
-	if err := definitions.CheckSize("name", len(name)); err != nil {
-		return err
-	}
-	r.s.opt.Broker.SetGlobal(clusterNameParameter, jsonview.Encode(nil, name, nil))
+	r.s.opt.Broker.SetGlobal(clusterNameParameter, jsonview.Encode(nil, in.Name, nil))
 	return r.done(false)
 }

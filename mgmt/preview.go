@@ -7,58 +7,39 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
-// A preview runs the handler of its action with a broker.Review that stops the action. It has a path of
-// its own, because an older broker would ignore a parameter and act.
-
-// methods is a set of HTTP methods.
-type methods uint8
-
-const (
-	onPut methods = 1 << iota
-	onPost
-	onDelete
-)
-
-var methodBits = map[string]methods{"PUT": onPut, "POST": onPost, "DELETE": onDelete}
-
-// withPreviews adds the preview of each destructive endpoint. It keeps the action's permissions.
-func withPreviews(list []endpoint) []endpoint {
-	for _, e := range list {
-		if e.destructive == 0 {
-			continue
+// withPreviews adds the preview of each destructive operation. It runs the same handler with a
+// broker.Review that stops the action.
+func withPreviews(list []operation) []operation {
+	for _, op := range list {
+		if op.Destructive {
+			list = append(list, operation{op.Preview(), op.handle})
 		}
-		e.path, e.preview, e.get = api.PreviewPrefix+e.path, true, nil
-		for method, h := range map[methods]*handler{onPut: &e.put, onPost: &e.post, onDelete: &e.delete} {
-			if e.destructive&method == 0 {
-				*h = nil
-			}
-		}
-		list = append(list, e)
 	}
 	return list
 }
 
 // prepareReview sets r.review if the request is destructive.
-func (r *request) prepareReview(e *endpoint) error {
-	if e.destructive&methodBits[string(r.Method())] != 0 {
-		r.review = &broker.Review{DryRun: e.preview}
+func (r *request) prepareReview() error {
+	if r.op.Destructive {
+		r.review = &broker.Review{DryRun: r.op.IsPreview()}
 	}
 	// Other unknown parameters are ignored, as in RabbitMQ. The sender of these expects a protection.
 	for _, name := range [...]string{"max_lost", "dry_run", "dry-run"} {
-		if r.review != nil && r.has(name) {
+		if r.review != nil && r.QueryArgs().Has(name) {
 			return badRequestf("%s is not a parameter: use %s, or put %s before the path", name, api.MaxLostParameter, api.PreviewPrefix)
 		}
 	}
-	if !r.has(api.MaxLostParameter) {
+	if !r.common.MaxLost.Present {
 		return nil
 	}
 	if r.review == nil {
 		return badRequestf("%s applies only to actions that have a preview; remove it", api.MaxLostParameter)
 	}
-	limit, err := r.number(api.MaxLostParameter, 0, 0, math.MaxInt)
+	limit, err := ops.ParseNumber(api.MaxLostParameter, r.common.MaxLost.Text(), 0, math.MaxInt)
 	r.review.MaxLost = &limit
 	return err
 }
@@ -67,7 +48,7 @@ func (r *request) isPreview() bool { return r.review != nil && r.review.DryRun }
 
 // handleReviewed runs the handler, and replaces its response if the review has stopped the action.
 func (r *request) handleReviewed() error {
-	err := r.handler(r)
+	err := r.op.handle(r)
 	switch {
 	case r.review == nil:
 	case r.review.Stopped && r.review.Exceeded():

@@ -8,6 +8,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/policy"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 	"github.com/firemq/firemq/mgmt/internal/stats"
@@ -25,8 +26,8 @@ func (r *request) queues() []*broker.Queue {
 func queueNameOf(q **broker.Queue) string { return (*q).Name() }
 
 // ofType applies ?type=, an extension, to a list of queues.
-func (r *request) ofType(all []*broker.Queue) ([]*broker.Queue, error) {
-	switch name := r.query("type"); name {
+func ofType(name string, all []*broker.Queue) ([]*broker.Queue, error) {
+	switch name {
 	case "":
 		return all, nil
 	case "stream":
@@ -37,21 +38,26 @@ func (r *request) ofType(all []*broker.Queue) ([]*broker.Queue, error) {
 	return nil, badRequest("type must be classic, quorum or stream")
 }
 
-func listQueues(r *request) error { return r.listQueues(r.queues()) }
-
-func listUserQueues(r *request) error {
-	return r.listQueues(slices.DeleteFunc(r.queues(), func(q *broker.Queue) bool { return q.DeclaredBy() != r.vars["user"] }))
+func listQueues(r *request, input input[ops.QueueQuery]) error {
+	return r.listQueues(input, r.queues())
 }
 
-func (r *request) listQueues(all []*broker.Queue) error {
-	queues, err := r.ofType(all)
+func listUserQueues(r *request, input input[ops.QueueQuery]) error {
+	return r.listQueues(input, slices.DeleteFunc(r.queues(), func(q *broker.Queue) bool { return q.DeclaredBy() != r.vars["user"] }))
+}
+
+func (r *request) listQueues(input input[ops.QueueQuery], all []*broker.Queue) error {
+	in, err := input.decode()
+	if err != nil {
+		return err
+	}
+	queues, err := ofType(in.Type, all)
 	if err != nil {
 		return err
 	}
 	oneVHost := len(queues) == 0 || queues[0].VHost() == queues[len(queues)-1].VHost()
-	if r.query("disable_stats") == "true" {
-		totals := r.query("enable_queue_totals") == "true"
-		view := func(q **broker.Queue, _ jsonview.Parts) api.QueueBasics { return r.queueBasics(*q, totals) }
+	if in.DisableStats {
+		view := func(q **broker.Queue, _ jsonview.Parts) api.QueueBasics { return r.queueBasics(*q, in.Totals) }
 		return listingOf(queues, queueNameOf, view).named("name", oneVHost).respond(r)
 	}
 	v, err := r.rates()
@@ -61,10 +67,10 @@ func (r *request) listQueues(all []*broker.Queue) error {
 	v.RLock()
 	defer v.RUnlock()
 	nodes := r.s.replicas()
-	view := func(q **broker.Queue, need jsonview.Parts) listedQueue {
-		shown := listedQueue{Queue: r.queue(v, *q, need)}
+	view := func(q **broker.Queue, need jsonview.Parts) ops.ListedQueue {
+		shown := ops.ListedQueue{Queue: r.queue(v, *q, need)}
 		if shown.Type == "quorum" || (*q).IsStream() {
-			shown.replicas = nodes
+			shown.Replicas = nodes
 		}
 		return shown
 	}
@@ -224,23 +230,14 @@ func getQueue(r *request) error {
 	return r.ok(d)
 }
 
-func putQueue(r *request) error {
-	b, err := r.body()
+func putQueue(r *request, input input[ops.QueueDeclaration]) error {
+	in, err := input.decode()
 	if err != nil {
 		return err
 	}
-	d := broker.QueueDeclare{Name: r.vars["queue"]}
-	if d.Durable, err = b.Bool("durable", false); err != nil {
-		return err
-	}
-	if d.AutoDelete, err = b.Bool("auto_delete", false); err != nil {
-		return err
-	}
-	if d.Args, err = b.Table("arguments"); err != nil {
-		return err
-	}
-	if node, _ := b.Text("node"); node != "" && !r.s.isMember(node) {
-		return badRequestf("Node %s could not be contacted", node)
+	d := broker.QueueDeclare{Name: r.vars["queue"], Durable: in.Durable, AutoDelete: in.AutoDelete, Args: ops.Table(in.Arguments)}
+	if in.Node != "" && !r.s.isMember(in.Node) {
+		return badRequestf("Node %s could not be contacted", in.Node)
 	}
 	if err := shortName("queue", d.Name); err != nil {
 		return err
@@ -265,13 +262,16 @@ func shortName(what, name string) error {
 	return nil
 }
 
-func deleteQueue(r *request) error {
+func deleteQueue(r *request, input input[ops.QueueDeletion]) error {
 	if _, err := r.queueOf(); err != nil {
 		return err
 	}
-	ifUnused, ifEmpty := r.query("if-unused") == "true", r.query("if-empty") == "true"
+	in, err := input.decode()
+	if err != nil {
+		return err
+	}
 	return r.act(func(c *broker.Conn) error {
-		if _, e := c.DeleteQueue(r.vars["queue"], ifUnused, ifEmpty); e != nil {
+		if _, e := c.DeleteQueue(r.vars["queue"], in.IfUnused, in.IfEmpty); e != nil {
 			return refusal(e)
 		}
 		return r.done(false)
@@ -308,28 +308,25 @@ func (r *request) purgeWith(purge func(*broker.Conn, string) (int, *broker.Error
 }
 
 // queueActions were those of mirrored queues: there is none any more, as in RabbitMQ 4.
-func queueActions(r *request) error {
+func queueActions(r *request, input input[ops.QueueAction]) error {
 	if _, err := r.queueOf(); err != nil {
 		return err
 	}
-	b, err := r.body()
+	in, err := input.decode()
 	if err != nil {
 		return err
 	}
-	if err := b.Require("action"); err != nil {
-		return err
-	}
-	action, err := b.Text("action")
-	if err != nil {
-		return err
-	}
-	return badRequest([]string{"unknown", action})
+	return badRequest([]string{"unknown", in.Action})
 }
 
-func listConsumers(r *request) error {
+func listConsumers(r *request, input input[ops.QueueTypeQuery]) error {
+	in, err := input.decode()
+	if err != nil {
+		return err
+	}
 	var all []broker.ConsumerView
 	for _, v := range r.visible() {
-		queues, err := r.ofType(r.s.opt.Broker.Queues(v))
+		queues, err := ofType(in.Type, r.s.opt.Broker.Queues(v))
 		if err != nil {
 			return err
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/internal/monotonic"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/stats"
 )
@@ -32,10 +33,17 @@ const (
 )
 
 // healthReport says in words what is wrong and why.
-func healthReport(r *request) error {
-	s, err := r.number("patience", int(patience.Seconds()), 0, int(maxPatience.Seconds()))
+func healthReport(r *request, input input[ops.ReportQuery]) error {
+	in, err := input.decode()
 	if err != nil {
 		return err
+	}
+	s := int(patience.Seconds())
+	if in.Patience.Present {
+		s, err = ops.ParseNumber("patience", in.Patience.Text(), 0, int(maxPatience.Seconds()))
+		if err != nil {
+			return err
+		}
 	}
 	d := &doctor{s: r.s, patience: time.Duration(s) * time.Second, now: time.Now(), administrator: r.user.HasTag(tagAdministrator)}
 	if !r.seesAll() {

@@ -11,32 +11,28 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/internal/headerpatch"
 )
 
 // republish publishes an edited copy of a message. The request has only the edits, because JSON loses
 // the types of headers, and a client may have seen only the start of the body.
-func republish(r *request) error {
+func republish(r *request, input input[ops.EditedCopy]) error {
 	q, err := r.queueOf()
 	if err != nil {
 		return err
 	}
-	b, err := r.body()
+	in, err := input.decode()
 	if err != nil {
 		return err
 	}
-	exchange, badExchange := b.Text("exchange")
-	key, badKey := b.Text("routing_key")
-	err = cmp.Or(
-		known(b, "sequence", "state", "selection", "stored_at", "exchange", "routing_key", "properties", "payload", "payload_encoding"),
-		b.Require("sequence", "exchange", "routing_key"),
-		badExchange, badKey, shortName("exchange", exchange), shortName("routing key", key))
+	err = cmp.Or(shortName("exchange", in.Exchange), shortName("routing key", in.RoutingKey))
 	if err != nil {
 		return err
 	}
-	r.auditDetails = []any{"sequence", b["sequence"], "exchange", exchange}
+	r.auditDetails = []any{"sequence", in.Sequence.Value, "exchange", in.Exchange}
 	return r.publishConfirmed(func(c *broker.Conn) (*broker.Publish, error) {
-		original, err := findOriginal(c, q, b)
+		original, err := findOriginal(c, q, in)
 		if err != nil {
 			return nil, err
 		}
@@ -45,27 +41,28 @@ func republish(r *request) error {
 		if err != nil {
 			return nil, fmt.Errorf("read a message's properties: %w", err)
 		}
-		props, err := patchProperties(&unedited, b["properties"])
+		props, err := patchProperties(&unedited, in.Properties.Value)
 		if err != nil {
 			return nil, err
 		}
 		payload := original.Body()
-		if _, edited := b["payload"]; edited {
-			if payload, err = payloadOf(b); err != nil {
+		if in.Payload.Present {
+			payload, err = payloadOf(in.Payload, in.PayloadEncoding)
+			if err != nil {
 				return nil, err
 			}
 		}
-		return c.NewEditedCopy(original, props, exchangeSegment(exchange), key, payload), nil
+		return c.NewEditedCopy(original, props, exchangeSegment(in.Exchange), in.RoutingKey, payload), nil
 	})
 }
 
 // findOriginal returns a reference to the message that a request names. Its number alone could name
 // another message after a restart, or in a new queue of the same name.
-func findOriginal(c *broker.Conn, q *broker.Queue, b body) (*message.Message, error) {
-	seq, badSequence := strconv.ParseUint(fmt.Sprint(b["sequence"]), 10, 63)
-	stage, validStage := broker.ParseStage(fmt.Sprint(cmp.Or(b["state"], "ready")))
-	selection, badSelection := broker.ParseSelection(fmt.Sprint(b["selection"]))
-	if badSequence != nil || !validStage || q.IsStream() && b["stored_at"] == nil || !q.IsStream() && badSelection != nil {
+func findOriginal(c *broker.Conn, q *broker.Queue, in *ops.EditedCopy) (*message.Message, error) {
+	seq, badSequence := strconv.ParseUint(in.Sequence.String(), 10, 63)
+	stage, validStage := broker.ParseStage(in.State.String())
+	selection, badSelection := broker.ParseSelection(in.Selection.String())
+	if badSequence != nil || !validStage || q.IsStream() && !in.StoredAt.Present || !q.IsStream() && badSelection != nil {
 		return nil, badRequest("name the message with the sequence, state and selection of a browse response; a stream needs stored_at instead of selection")
 	}
 	a := &broker.Browse{
@@ -74,7 +71,7 @@ func findOriginal(c *broker.Conn, q *broker.Queue, b body) (*message.Message, er
 	}
 	var found *message.Message
 	page, e := c.Browse(a, func(m *broker.Browsed) bool {
-		if m.Seq == seq && m.Msg != nil && (!q.IsStream() || fmt.Sprint(m.Since) == fmt.Sprint(b["stored_at"])) {
+		if m.Seq == seq && m.Msg != nil && (!q.IsStream() || fmt.Sprint(m.Since) == in.StoredAt.String()) {
 			found = m.Msg
 			found.Retain(1)
 		}
@@ -99,7 +96,7 @@ func patchProperties(old *table.Properties, v any) (*table.Properties, error) {
 	if v != nil && !isObject || patch["headers"] != nil && !editsHeaders {
 		return nil, badRequest("properties and their headers must be JSON objects")
 	}
-	if err := known(patch, append([]string{"headers"}, propertyNames...)...); err != nil {
+	if err := ops.CheckKeys(patch, append([]string{"headers"}, propertyNames...)); err != nil {
 		return nil, err
 	}
 	merged := propertyMap(old)

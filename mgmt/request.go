@@ -13,8 +13,9 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/frames/table"
-	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/internal/monotonic"
+	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/internal/userevent"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
@@ -24,20 +25,24 @@ import (
 // request is one call of the API. It lives as long as its handler runs.
 type request struct {
 	*fasthttp.RequestCtx
-	s     *Server
-	user  *auth.User        // who asks; nil for endpoints that need nobody
-	vars  map[string]string // the names in the path, decoded
-	path  string            // of the endpoint
-	local bool              // see endpoint.local
+	s    *Server
+	user *auth.User        // who asks; nil for endpoints that need nobody
+	vars map[string]string // the names in the path, decoded
+	path string            // of the endpoint
 
-	handler handler // of a request that was checked
-	most    int     // bytes of its body
+	op     *operation // nil outside the API, and if the response needs no handler
+	most   int        // bytes of its body
+	common ops.Common
+	parsed body // see source.Object
 
 	review  *broker.Review // nil unless the request is destructive, or a preview
 	preview api.Preview    // a handler adds the response that its action would have
 
 	groupPositions map[string]stats.GroupPositions // by vhost; see includeKafkaGroups
 	auditDetails   []any                           // keys and values that the handler adds to its audit line
+
+	event         userevent.Event   // of the row; the handler can refine it, or clear its key
+	furtherEvents []userevent.Event // of other objects that the handler has changed
 }
 
 // failure is an answer other than success.
@@ -119,7 +124,7 @@ const challenge = `Basic realm="RabbitMQ Management"`
 func (r *request) ok(v any) error { return r.answer(fasthttp.StatusOK, v) }
 
 func (r *request) answer(status int, v any) error {
-	return r.send(status, jsonview.Encode(nil, v, jsonview.ParseColumns(r.query("columns"))))
+	return r.send(status, jsonview.Encode(nil, v, jsonview.ParseColumns(r.common.Columns)))
 }
 
 // send answers with JSON.
@@ -154,35 +159,6 @@ func (r *request) done(created bool) error {
 		r.SetStatusCode(fasthttp.StatusNoContent)
 	}
 	return nil
-}
-
-// query is a parameter of the URL, "" when it is absent.
-func (r *request) query(name string) string { return string(r.QueryArgs().Peek(name)) }
-
-func (r *request) has(name string) bool { return r.QueryArgs().Has(name) }
-
-// body is the request's JSON object.
-type body = jsonobject.Object
-
-// body reads the request body; an empty one is an empty object.
-func (r *request) body() (body, error) {
-	p := r.PostBody()
-	switch string(p) {
-	case "", "null", "undefined", `""`:
-		return body{}, nil
-	}
-	var b body
-	if err := api.Decode(p, &b); err != nil || b == nil {
-		var text string
-		if api.Decode(p, &text) == nil {
-			return nil, badRequest("invalid payload: the request body JSON-decoded to a string. Is the input doubly-JSON-encoded?")
-		}
-		return nil, badRequest("not_json")
-	}
-	if err := jsonobject.CheckNames(p, b); err != nil {
-		return nil, failed(400, "bad_request", err.Error())
-	}
-	return b, nil
 }
 
 // noArguments is never changed.
@@ -280,16 +256,24 @@ const maxAge = 1 << 31
 // rates reads the windows of the query.
 func (r *request) rates() (*stats.View, error) {
 	v := &stats.View{Sampler: r.s.sampler, Now: monotonic.Millis()}
-	for prefix, w := range map[string]*stats.Window{"lengths": &v.Lengths, "msg_rates": &v.Messages, "data_rates": &v.Bytes} {
-		age, e1 := strconv.Atoi(r.query(prefix + "_age"))
-		incr, e2 := strconv.Atoi(r.query(prefix + "_incr"))
+	q := &r.common.RateQuery
+	for _, w := range [...]struct {
+		window    *stats.Window
+		age, incr ops.Raw[int]
+	}{
+		{&v.Lengths, q.LengthsAge, q.LengthsIncr},
+		{&v.Messages, q.MessagesAge, q.MessagesIncr},
+		{&v.Bytes, q.BytesAge, q.BytesIncr},
+	} {
+		age, e1 := strconv.Atoi(w.age.Text())
+		incr, e2 := strconv.Atoi(w.incr.Text())
 		if e1 != nil || e2 != nil {
 			continue
 		}
 		if age <= 0 || incr <= 0 || age > maxAge || incr > maxAge {
 			return nil, failed(400, "invalid_range_parameters", fmt.Sprintf("Invalid range parameters: age %d, incr %d", age, incr))
 		}
-		*w = stats.Window{Age: int64(age) * 1000, Incr: int64(incr) * 1000}
+		*w.window = stats.Window{Age: int64(age) * 1000, Incr: int64(incr) * 1000}
 	}
 	return v, nil
 }

@@ -6,31 +6,26 @@ import (
 	"unicode/utf8"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 	"github.com/firemq/firemq/session/mqtt"
 )
 
-// The payload bytes that a list shows of each retained message.
-const (
-	retainedPreview    = 256
-	maxRetainedPreview = 16 << 10
-)
-
-func listRetained(r *request) error {
+func listRetained(r *request, input input[ops.RetainedQuery]) error {
 	hub, err := r.mqttHub()
 	if err != nil {
 		return err
 	}
-	truncate, err := r.number("truncate", retainedPreview, 0, maxRetainedPreview)
+	in, err := input.decode()
 	if err != nil {
 		return err
 	}
-	if !r.has("page") { // unlike RabbitMQ's lists, this one is always paged
-		r.QueryArgs().Set("page", "1")
+	if !r.common.Page.Present { // unlike RabbitMQ's lists, this one is always paged
+		r.common.Page = ops.Raw[int]{Value: "1", Present: true}
 	}
 	return r.act(func(c *broker.Conn) error {
-		found, e := hub.FindRetained(c, cmp.Or(r.query("topic_filter"), "#"))
+		found, e := hub.FindRetained(c, cmp.Or(in.TopicFilter, "#"))
 		if e != nil {
 			return refusal(e)
 		}
@@ -40,7 +35,7 @@ func listRetained(r *request) error {
 				ExpiresAt: m.Expires(), PayloadBytes: len(m.Payload()),
 			}
 			if need&jsonview.PartProperties != 0 {
-				shown.Payload, shown.PayloadEncoding = preview(m.Payload(), truncate)
+				shown.Payload, shown.PayloadEncoding = preview(m.Payload(), *in.Truncate)
 			}
 			return shown
 		}
@@ -62,24 +57,17 @@ func preview(payload []byte, limit int) (text, encoding string) {
 	return base64.StdEncoding.EncodeToString(payload[:end]), "base64"
 }
 
-func deleteRetained(r *request) error {
+func deleteRetained(r *request, input input[ops.RetainedSelection]) error {
 	hub, err := r.mqttHub()
 	if err != nil {
 		return err
 	}
-	b, err := r.body()
-	if err != nil {
-		return err
-	}
-	if err := cmp.Or(known(b, "topic_filter"), b.Require("topic_filter")); err != nil {
-		return err
-	}
-	filter, err := b.Text("topic_filter")
+	in, err := input.decode()
 	if err != nil {
 		return err
 	}
 	return r.act(func(c *broker.Conn) error {
-		deleted, refused, e := hub.DeleteRetained(c, filter)
+		deleted, refused, e := hub.DeleteRetained(c, in.TopicFilter)
 		r.preview.Retained = &api.RetainedDeletion{Deleted: r.review.Lost, Refused: refused}
 		if e != nil {
 			return refusal(e)

@@ -13,22 +13,9 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/internal/jsonobject"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
-)
-
-// level says who may use an endpoint. Levels for one vhost look at the {vhost} of the path.
-type level uint8
-
-const (
-	administrator level = iota // the strictest is what an endpoint gets that says nothing
-	monitoring                 // monitoring and administrators
-	policymaker                // policymakers and administrators
-	vhostPolicy                // policymakers that may open the vhost, and administrators
-	vhostReader                // vhostUser and monitoring
-	vhostUser                  // who may open the vhost, and administrators
-	member                     // any user with a tag that opens the API; lists show what it may see
-	public                     // anybody, without credentials
 )
 
 // The tags that open the API.
@@ -38,38 +25,23 @@ const (
 	tagAdministrator = "administrator"
 )
 
-// handler carries out one method of an endpoint. Errors: *failure, or any other for a 500.
-type handler func(r *request) error
-
-// endpoint is one path of the API with its methods.
+// endpoint is one path of the API with its operations.
 type endpoint struct {
-	path string // "/queues/{vhost}/{queue}"
-	// level is for GET, write for the other methods.
-	level, write           level
-	get, put, post, delete handler
-
-	parts []string // of path
-	typed bool     // bodies need the content type application/json
-	large bool     // bodies may be large
-
-	definitions bool // bodies are definitions; see MaxDefinitions
-	local       bool // concerns this node, so it needs no cluster leader and stores nothing
-
-	destructive methods // can lose messages; their handlers must submit to request.review before any change
-	preview     bool    // made by withPreviews
+	path       string   // "/queues/{vhost}/{queue}"
+	parts      []string // of path
+	local      bool     // see ops.Spec.Local
+	operations []*operation
 }
 
-// handler finds the one of a method; nil: not allowed.
-func (e *endpoint) handler(method string) handler {
-	switch method {
-	case "GET", "HEAD":
-		return e.get
-	case "PUT":
-		return e.put
-	case "POST":
-		return e.post
-	case "DELETE":
-		return e.delete
+// operation returns nil if the method is not allowed.
+func (e *endpoint) operation(method string) *operation {
+	if method == fasthttp.MethodHead {
+		method = fasthttp.MethodGet
+	}
+	for _, op := range e.operations {
+		if op.Method() == method {
+			return op
+		}
 	}
 	return nil
 }
@@ -78,7 +50,7 @@ func (e *endpoint) handler(method string) handler {
 func (e *endpoint) allow() string {
 	var methods []string
 	for _, m := range [...]string{"HEAD", "GET", "PUT", "POST", "DELETE"} {
-		if e.handler(m) != nil {
+		if e.operation(m) != nil {
 			methods = append(methods, m)
 		}
 	}
@@ -86,15 +58,24 @@ func (e *endpoint) allow() string {
 }
 
 // router finds endpoints by path. Immutable.
-type router struct{ byLength map[int][]*endpoint }
+type router struct {
+	endpoints []*endpoint // in the order of their operations
+	byLength  map[int][]*endpoint
+}
 
-func newRouter(list []endpoint) *router {
+func newRouter(list []operation) *router {
 	rt := &router{byLength: make(map[int][]*endpoint)}
-	escapeBraces := strings.NewReplacer("{", "%7B", "}", "%7D")
+	byPath := make(map[string]*endpoint)
 	for i := range list {
-		e := &list[i]
-		e.parts, _ = splitPath(escapeBraces.Replace(e.path))
-		rt.byLength[len(e.parts)] = append(rt.byLength[len(e.parts)], e)
+		op := &list[i]
+		e := byPath[op.Path()]
+		if e == nil {
+			e = &endpoint{path: op.Path(), parts: strings.Split(op.Path()[1:], "/"), local: op.Local}
+			byPath[e.path] = e
+			rt.endpoints = append(rt.endpoints, e)
+			rt.byLength[len(e.parts)] = append(rt.byLength[len(e.parts)], e)
+		}
+		e.operations = append(e.operations, op)
 	}
 	for _, l := range rt.byLength {
 		// Fixed words before names: /users/without-permissions before /users/{user}.
@@ -133,7 +114,7 @@ func (s *Server) serveAPI(c *fasthttp.RequestCtx, segments []string) {
 	if !ok {
 		r, err = s.newRequest(c, segments)
 	}
-	if err == nil && r.handler != nil {
+	if err == nil && r.op != nil {
 		err = r.carryOut()
 	}
 	if err != nil {
@@ -155,7 +136,7 @@ func (s *Server) expect(c *fasthttp.RequestCtx) bool {
 		s.serve(c) // none of the others takes a body
 	} else if r, err := s.newRequest(c, segments); err != nil {
 		r.fail(err)
-	} else if r.handler != nil {
+	} else if r.op != nil {
 		c.SetUserValue(checkedKey{}, r)
 		return true
 	}
@@ -210,19 +191,19 @@ func (r *request) fail(err error) {
 }
 
 // mostBody is how large a body may be.
-func (e *endpoint) mostBody(s *Server) int {
+func (op *operation) mostBody(s *Server) int {
 	switch {
-	case e.definitions:
+	case op.Body == ops.DefinitionsBody:
 		return MaxDefinitions(s.memoryLimit())
-	case e.large:
+	case op.Body == ops.LargeBody:
 		return maxBody
-	case e.write == public:
+	case op.Access == ops.Public:
 		return maxLoginBody
 	}
 	return maxAnyBody
 }
 
-// newRequest checks all of a request but its body. Its handler is nil when the answer is there without it.
+// newRequest checks all of a request but its body. Its operation is nil when the answer is there without it.
 func (s *Server) newRequest(c *fasthttp.RequestCtx, segments []string) (*request, error) {
 	c.Response.Header.Set(noSniff, "nosniff")
 	r := &request{RequestCtx: c, s: s}
@@ -245,8 +226,9 @@ func (r *request) check(segments []string) error {
 	if node, ok := vars["node"]; ok {
 		vars["node"] = r.s.resolveNode(node)
 	}
-	r.vars, r.path, r.local = vars, e.path, e.local
-	if e.preview {
+	r.vars = vars
+	r.path = e.path
+	if e.operations[0].IsPreview() {
 		r.Response.Header.Set(api.PreviewHeader, "true")
 	}
 	method := string(r.Method())
@@ -254,29 +236,29 @@ func (r *request) check(segments []string) error {
 		r.Response.Header.Set("Allow", e.allow())
 		return nil
 	}
-	h := e.handler(method)
-	if h == nil {
+	op := e.operation(method)
+	if op == nil {
 		r.Response.Header.Set("Allow", e.allow())
 		return &failure{status: 405}
 	}
 	if crossSite(r) {
 		return failed(403, "not_authorised", "Requests from another site are refused").because("cross-site request")
 	}
-	need := e.level
-	if r.writes() {
-		need = e.write
+	r.op = op
+	r.most = op.mostBody(r.s)
+	if err := r.decodeCommon(); err != nil {
+		return err
 	}
-	if need != public {
+	if op.Access != ops.Public {
 		// Asked first, because the users may be replaced between the two calls.
 		provisional := !r.s.tenure.leading && r.s.opt.Provisional != nil && r.s.opt.Provisional()
 		if err := r.identify(); err != nil {
 			return err
 		}
-		// The UI needs /whoami to show the cluster status.
-		if provisional && r.user != owner && r.user.FromStore() && e.path != "/cluster" && e.path != "/whoami" {
+		if provisional && r.user != owner && r.user.FromStore() && !op.WhileJoining {
 			return notAuthorised("This node has not copied the cluster's users yet; use another node or the admin socket")
 		}
-		if err := r.authorise(need); err != nil {
+		if err := r.authorise(op.Access); err != nil {
 			return err
 		}
 	}
@@ -289,21 +271,20 @@ func (r *request) check(segments []string) error {
 	if !acceptsJSON(string(r.Request.Header.Peek("Accept"))) {
 		return &failure{status: 406}
 	}
-	if e.typed && (method == "PUT" || method == "POST") && !jsonBody(r) {
+	if op.NeedsJSON && !jsonBody(r) {
 		return &failure{status: 415}
 	}
-	if e.put != nil && e.get != nil && r.writes() {
-		if err := r.precondition(e.get); err != nil {
+	if get := e.operation("GET"); get != nil && e.operation("PUT") != nil && r.writes() {
+		if err := r.precondition(get.handle); err != nil {
 			return err
 		}
 	}
 	if r.writes() {
-		if err := httpd.CheckBody(r.RequestCtx, e.mostBody(r.s)); err != nil {
-			return r.bodyFailure(err, e.mostBody(r.s))
+		if err := httpd.CheckBody(r.RequestCtx, r.most); err != nil {
+			return r.bodyFailure(err, r.most)
 		}
 	}
-	r.handler, r.most = h, e.mostBody(r.s)
-	return r.prepareReview(e)
+	return r.prepareReview()
 }
 
 const noSniff = "X-Content-Type-Options"
@@ -342,7 +323,7 @@ func (r *request) carryOut() error {
 		return r.handleReviewed() // it changes nothing, so there is nothing to audit or to wait for
 	}
 	err := r.handleAudited()
-	if r.local || !isFinal(err) && r.s.ctx.Err() == nil {
+	if r.op.Local || !isFinal(err) && r.s.ctx.Err() == nil {
 		return err
 	}
 	// Success promises that the change outlives a crash.
@@ -366,7 +347,7 @@ func isFinal(err error) bool {
 // identify checks the credentials.
 func (r *request) identify() error {
 	header := r.Request.Header.Peek("Authorization")
-	if coded := r.query("auth"); coded != "" && len(header) == 0 && strings.HasPrefix(r.path, "/definitions") {
+	if coded := r.common.Auth; coded != "" && len(header) == 0 && r.op.Takes&ops.QueryLogin != 0 {
 		header = []byte("Basic " + coded) // a browser's download
 	}
 	name, password, present, err := credentials(header)
@@ -391,7 +372,7 @@ func (r *request) identify() error {
 }
 
 // authorise checks the tags and the vhost of a user.
-func (r *request) authorise(need level) error {
+func (r *request) authorise(need ops.Access) error {
 	u := r.user
 	if u.HasTag(auth.KafkaOnlyTag) {
 		return notAuthorised("Not management user").because("the tag kafka-only allows only the Kafka protocol")
@@ -400,7 +381,7 @@ func (r *request) authorise(need level) error {
 		return notAuthorised("Not management user")
 	}
 	admin := u.HasTag(tagAdministrator)
-	if need == vhostPolicy && !admin && !u.HasTag(tagPolicymaker) {
+	if need == ops.VHostPolicymaker && !admin && !u.HasTag(tagPolicymaker) {
 		return notAuthorised("User not authorised to access object") // whatever vhosts there are
 	}
 	vhost, inVHost := r.vars["vhost"]
@@ -408,24 +389,24 @@ func (r *request) authorise(need level) error {
 	if r.IsPut() || r.IsPost() {
 		noVHost = *errVHostMissing
 	}
-	if inVHost && need != administrator && !r.s.opt.Broker.HasVHost(vhost) {
+	if inVHost && need != ops.Administrator && !r.s.opt.Broker.HasVHost(vhost) {
 		return &noVHost
 	}
 	switch need {
-	case vhostUser, vhostReader, vhostPolicy:
-		if !admin && !r.s.opens(u, vhost) && !(need == vhostReader && u.HasTag(tagMonitoring)) {
+	case ops.VHostUser, ops.VHostReader, ops.VHostPolicymaker:
+		if !admin && !r.s.opens(u, vhost) && !(need == ops.VHostReader && u.HasTag(tagMonitoring)) {
 			// It is not told that there is one.
 			return noVHost.because("User not authorised to access virtual host")
 		}
-	case policymaker:
+	case ops.Policymaker:
 		if !admin && !u.HasTag(tagPolicymaker) {
 			return notAuthorised("User not authorised to access object")
 		}
-	case monitoring:
+	case ops.Monitoring:
 		if !admin && !u.HasTag(tagMonitoring) {
 			return notAuthorised("Not monitor user")
 		}
-	case administrator:
+	case ops.Administrator:
 		if !admin {
 			return notAuthorised("Not administrator user")
 		}

@@ -1,19 +1,9 @@
 package mgmt
 
-import "github.com/firemq/firemq/broker"
-
-// amqpSession is an AMQP 1.0 session, with RabbitMQ's field names.
-type amqpSession struct {
-	Channel              uint16           `json:"channel_number"`
-	HandleMax            uint32           `json:"handle_max"`
-	NextIncomingID       uint32           `json:"next_incoming_id"`
-	IncomingWindow       uint32           `json:"incoming_window"`
-	NextOutgoingID       uint32           `json:"next_outgoing_id"`
-	RemoteIncomingWindow uint32           `json:"remote_incoming_window"`
-	Unsettled            int              `json:"outgoing_unsettled_deliveries"`
-	Incoming             []map[string]any `json:"incoming_links"`
-	Outgoing             []map[string]any `json:"outgoing_links"`
-}
+import (
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/ops"
+)
 
 func listConnectionSessions(r *request) error {
 	c, err := r.connectionOf(false)
@@ -23,9 +13,9 @@ func listConnectionSessions(r *request) error {
 	if c.Info().Protocol != broker.ProtocolAMQP10 {
 		return badRequest("connection does not use AMQP 1.0")
 	}
-	items := []amqpSession{}
+	items := []ops.AMQPSession{}
 	for _, s := range r.s.opt.Broker.Sessions(c.Info()) {
-		items = append(items, amqpSession{
+		items = append(items, ops.AMQPSession{
 			Channel: s.Channel, HandleMax: s.HandleMax, NextIncomingID: s.NextIncomingID, IncomingWindow: s.IncomingWindow,
 			NextOutgoingID: s.NextOutgoingID, RemoteIncomingWindow: s.RemoteIncomingWindow, Unsettled: s.Unsettled,
 			Incoming: amqpLinks(s.Incoming, true), Outgoing: amqpLinks(s.Outgoing, false),
@@ -34,20 +24,23 @@ func listConnectionSessions(r *request) error {
 	return plain(r, items)
 }
 
-func amqpLinks(links []broker.LinkView, incoming bool) []map[string]any {
-	items := []map[string]any{}
+func amqpLinks(links []broker.LinkView, incoming bool) []ops.AMQPLink {
+	items := []ops.AMQPLink{}
 	for _, l := range links {
-		item := map[string]any{
-			"handle": l.Handle, "link_name": l.Name, "max_message_size": l.MaxMessageSize,
-			"delivery_count": l.DeliveryCount, "credit": l.Credit,
+		item := ops.AMQPLink{
+			Handle: l.Handle, Name: l.Name, MaxMessageSize: l.MaxMessageSize,
+			DeliveryCount: l.DeliveryCount, Credit: l.Credit,
 		}
 		if l.MaxMessageSize == 0 {
-			item["max_message_size"] = "unlimited"
+			item.MaxMessageSize = "unlimited"
 		}
 		if incoming {
-			item["target_address"], item["snd_settle_mode"] = l.Address, l.SettleMode
+			item.Target = &l.Address
+			item.SettleMode = &l.SettleMode
 		} else {
-			item["source_address"], item["queue_name"], item["send_settled"] = l.Address, l.Queue, l.SettleMode == "settled"
+			item.Source = &l.Address
+			item.Queue = &l.Queue
+			item.SendSettled = new(l.SettleMode == "settled")
 		}
 		items = append(items, item)
 	}

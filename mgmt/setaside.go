@@ -8,13 +8,14 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/firemq/firemq/internal/linkdef"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 // setAsideTimeout is how long a request waits for a link that is in the middle of an attempt.
 const setAsideTimeout = 10 * time.Second
 
 // setAside rejects the message that blocks a shovel or a federation link.
-func setAside(r *request) error {
+func setAside(r *request, input input[ops.SetAside]) error {
 	link, found := r.s.opt.Shovels.BlockedBy(r.vars["id"])
 	admin := r.user.HasTag(tagAdministrator)
 	if !found || !admin && (link.VHost == "" || !r.s.opens(r.user, link.VHost)) {
@@ -23,17 +24,13 @@ func setAside(r *request) error {
 	if !admin && link.SourceQueue != "" && !r.mayRead(link.SourceVHost, link.SourceQueue) {
 		return notAuthorised("Setting a message aside needs the read permission on the link's source queue")
 	}
-	b, err := r.body()
-	if err != nil {
-		return err
-	}
-	discard, err := b.Bool("discard", false)
+	in, err := input.decode()
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), setAsideTimeout)
 	defer cancel()
-	requeued, err := r.s.opt.Shovels.SetAside(ctx, r.vars["id"], discard)
+	requeued, err := r.s.opt.Shovels.SetAside(ctx, r.vars["id"], in.Discard)
 	_, needsConsent := errors.AsType[*linkdef.ConsentError](err)
 	switch {
 	case needsConsent:
@@ -44,10 +41,10 @@ func setAside(r *request) error {
 	case err != nil:
 		return failed(fasthttp.StatusNotFound, "not_found", err.Error())
 	case requeued:
-		return r.ok(map[string]string{"result": "the source had already requeued the message, so the link dropped only its copy; " +
+		return r.ok(ops.SetAsideResult{Result: "the source had already requeued the message, so the link dropped only its copy; " +
 			"set it aside again when it blocks the link"})
 	}
-	return r.ok(map[string]string{"result": "message set aside"})
+	return r.ok(ops.SetAsideResult{Result: "message set aside"})
 }
 
 // mayRead reports whether the user may consume a queue, and therefore reject its messages.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
 )
 
@@ -50,22 +51,17 @@ var ssoCalls = make(chan struct{}, 32)
 // oauth tells the login page what to offer.
 func oauth(r *request) error {
 	sso := &r.s.opt.SSO
-	methods := map[string]any{"oauth_enabled": r.s.opt.Broker.AcceptsTokens()}
-	providers := slices.Clone(sso.Providers)
-	for i, p := range providers {
-		providers[i].Label = cmp.Or(p.Label, p.ID)
-		if len(providers) == 1 {
-			providers[i].Label = cmp.Or(p.Label, "single sign-on")
+	methods := ops.LoginMethods{
+		OAuth:          r.s.opt.Broker.AcceptsTokens(),
+		NoPasswords:    sso.NoPasswords || len(sso.Providers) > 0 && !sso.PasswordForm,
+		SessionTimeout: max(r.s.opt.LoginSessionTimeout, 0).Minutes(),
+	}
+	for _, p := range sso.Providers {
+		label := cmp.Or(p.Label, p.ID)
+		if len(sso.Providers) == 1 {
+			label = cmp.Or(p.Label, "single sign-on")
 		}
-	}
-	if len(providers) > 0 {
-		methods["sso"] = providers
-	}
-	if sso.NoPasswords || len(providers) > 0 && !sso.PasswordForm {
-		methods["no_passwords"] = true
-	}
-	if timeout := r.s.opt.LoginSessionTimeout; timeout > 0 {
-		methods["login_session_timeout"] = timeout.Minutes() // RabbitMQ's unit
+		methods.SSO = append(methods.SSO, ops.LoginProvider{ID: p.ID, Label: label, PortalURL: p.PortalURL, LogoutURL: p.LogoutURL})
 	}
 	body, err := json.Marshal(methods)
 	if err != nil {

@@ -1,45 +1,16 @@
 package mgmt
 
 import (
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
 // The routes in this file are those of RabbitMQ's stream management plugin.
-
-type streamConnection struct {
-	api.Peer
-	User string `json:"user"`
-	Node string `json:"node"`
-}
-
-type streamConsumer struct {
-	Queue          api.QueueName    `json:"queue"`
-	Connection     streamConnection `json:"connection_details"`
-	SubscriptionID int              `json:"subscription_id"`
-	Credits        int64            `json:"credits"`
-	Consumed       uint64           `json:"consumed"`
-	Offset         uint64           `json:"offset"`
-	OffsetLag      uint64           `json:"offset_lag"`
-	Active         bool             `json:"active"`
-	ActivityStatus string           `json:"activity_status"`
-	Properties     map[string]any   `json:"properties"`
-}
-
-type streamPublisher struct {
-	Queue       api.QueueName    `json:"queue"`
-	Connection  streamConnection `json:"connection_details"`
-	PublisherID int              `json:"publisher_id"`
-	Reference   string           `json:"reference"`
-	Published   uint64           `json:"published"`
-	Confirmed   uint64           `json:"confirmed"`
-	Errored     uint64           `json:"errored"`
-}
 
 // showStream adds the figures of a stream, whose messages are not in memory.
 func showStream(q *api.Queue, s *broker.StreamCounts) {
@@ -85,9 +56,9 @@ func (r *request) streams() []*broker.Queue {
 }
 
 // streamClient describes a connection, if the path selects it and the user may see it.
-func (r *request) streamClient(c *broker.ConnInfo, user string) (streamConnection, bool) {
+func (r *request) streamClient(c *broker.ConnInfo, user string) (ops.StreamConnection, bool) {
 	name, one := r.vars["connection"]
-	return streamConnection{peerOf(c), user, r.s.nodeOf(c)}, (!one || c.Name == name) && (r.seesAll() || user == r.user.Name)
+	return ops.StreamConnection{Peer: peerOf(c), User: user, Node: r.s.nodeOf(c)}, (!one || c.Name == name) && (r.seesAll() || user == r.user.Name)
 }
 
 func listStreamConnections(r *request) error {
@@ -102,14 +73,15 @@ func listStreamConnections(r *request) error {
 }
 
 func listStreamConsumers(r *request) error {
-	items := []streamConsumer{}
+	items := []ops.StreamConsumer{}
 	for _, q := range r.streams() {
 		views := q.Consumers()
 		for i, c := range r.consumers(views) {
 			s := views[i].Stream
 			if conn, visible := r.streamClient(views[i].Connection, views[i].User); visible && s.Native {
-				items = append(items, streamConsumer{
-					c.Queue, conn, int(s.ID), s.Credit, s.Delivered, s.Offset, s.Lag, c.Active, c.ActivityStatus, c.Arguments,
+				items = append(items, ops.StreamConsumer{
+					Queue: c.Queue, Connection: conn, SubscriptionID: int(s.ID), Credits: s.Credit, Consumed: s.Delivered,
+					Offset: s.Offset, OffsetLag: s.Lag, Active: c.Active, ActivityStatus: c.ActivityStatus, Properties: c.Arguments,
 				})
 			}
 		}
@@ -118,12 +90,13 @@ func listStreamConsumers(r *request) error {
 }
 
 func listStreamPublishers(r *request) error {
-	items := []streamPublisher{}
+	items := []ops.StreamPublisher{}
 	for _, q := range r.streams() {
 		for _, p := range q.StreamPublishers() {
 			if conn, visible := r.streamClient(p.Connection, p.User); visible {
-				items = append(items, streamPublisher{
-					api.QueueName{Name: q.Name(), VHost: q.VHost()}, conn, int(p.ID), p.Name, p.Published, p.Confirmed, p.Errored,
+				items = append(items, ops.StreamPublisher{
+					Queue: api.QueueName{Name: q.Name(), VHost: q.VHost()}, Connection: conn, PublisherID: int(p.ID),
+					Reference: p.Name, Published: p.Published, Confirmed: p.Confirmed, Errored: p.Errored,
 				})
 			}
 		}
@@ -146,12 +119,12 @@ func getStreamTracking(r *request) error {
 }
 
 // putStreamOffset is an extension, for "rabbitmq-streams reset_offset".
-func putStreamOffset(r *request) error {
-	b, err := r.body()
+func putStreamOffset(r *request, input input[ops.StreamOffset]) error {
+	in, err := input.decode()
 	if err != nil {
 		return err
 	}
-	offset, err := strconv.ParseUint(fmt.Sprint(b["offset"]), 10, 64)
+	offset, err := strconv.ParseUint(in.Offset.String(), 10, 64)
 	if err != nil {
 		return badRequest("offset must be a non-negative integer")
 	}
@@ -163,25 +136,20 @@ func putStreamOffset(r *request) error {
 	})
 }
 
-func putSuperStream(r *request) error {
-	b, err := r.body()
+func putSuperStream(r *request, input input[ops.SuperStreamDeclaration]) error {
+	in, err := input.decode()
 	if err != nil {
 		return err
 	}
-	node, _ := b.Text("node") // only validated, because every node stores all streams
-	if node != "" && !r.s.isMember(node) {
-		return badRequestf("Node %s is not a cluster member", node)
+	if in.Node != "" && !r.s.isMember(in.Node) {
+		return badRequestf("Node %s is not a cluster member", in.Node)
 	}
-	keys, err := bindingKeys(b)
-	if err != nil {
-		return err
-	}
-	args, err := b.Table("arguments")
+	keys, err := bindingKeys(in)
 	if err != nil {
 		return err
 	}
 	arguments := map[string]string{}
-	for _, f := range args {
+	for _, f := range ops.Table(in.Arguments) {
 		arguments[f.Name] = f.Value.String()
 	}
 	name, partitions := r.vars["name"], make([]string, len(keys))
@@ -201,20 +169,19 @@ func putSuperStream(r *request) error {
 }
 
 // bindingKeys returns one key for each partition of a new super stream.
-func bindingKeys(b body) (keys []string, err error) {
+func bindingKeys(in *ops.SuperStreamDeclaration) (keys []string, err error) {
 	switch {
-	case b["partitions"] == nil && b["binding-keys"] == nil:
+	case !in.Partitions.Present && in.BindingKeys == nil:
 		return nil, badRequest("Must specify partitions or binding keys")
-	case b["partitions"] != nil && b["binding-keys"] != nil:
+	case in.Partitions.Present && in.BindingKeys != nil:
 		return nil, badRequest("Specify partitions or binding keys, not both")
-	case b["partitions"] == nil:
-		list, err := b.NonNullText("binding-keys")
-		for key := range strings.SplitSeq(list, ",") {
+	case !in.Partitions.Present:
+		for key := range strings.SplitSeq(*in.BindingKeys, ",") {
 			keys = append(keys, strings.TrimSpace(key))
 		}
-		return slices.DeleteFunc(keys, func(key string) bool { return key == "" }), err
+		return slices.DeleteFunc(keys, func(key string) bool { return key == "" }), nil
 	}
-	n, err := b.Int("partitions", 0)
+	n, err := strconv.Atoi(in.Partitions.String())
 	switch {
 	case err != nil:
 		return nil, badRequest("The partitions must be a number")

@@ -9,54 +9,95 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
 // Bounds of one transfer, felt as one that ends early: its cursor goes on.
 const (
-	transferDefault = 1000
-	maxTransfer     = 100_000
-	transferTime    = 10 * time.Second
-	maxSequences    = 10_000
+	maxScan      = 100_000
+	maxTransfer  = 100_000
+	transferTime = 10 * time.Second
+	maxSequences = 10_000
 	// A preview covers the whole action in one request, because it must add up each destination's load.
 	previewTime = 20 * time.Second
 )
 
-// transfer copies, moves, deletes or replays messages that the body picks: by "filter", by "sequences", or with
-// "all": true.
-func transfer(deed broker.Deed) handler {
-	return func(r *request) error {
-		if _, err := r.queueOf(); err != nil {
-			return err
-		}
-		b, err := r.body()
+// transferTo returns the handler that copies or moves messages.
+func transferTo(deed broker.Deed) func(*request, input[ops.Transfer]) error {
+	return func(r *request, input input[ops.Transfer]) error {
+		in, err := decodeTransfer(r, input)
 		if err != nil {
 			return err
 		}
-		if r.review.MaxLost != nil {
-			return badRequestf(`%s does not apply to an action on messages: use "selection" and "limit"`, api.MaxLostParameter)
-		}
-		a, err := transferOf(b, deed, r.isPreview())
-		if err != nil {
-			return err
-		}
-		a.Queue = r.vars["queue"]
-		return r.act(func(c *broker.Conn) error {
-			done, e := c.Transfer(a)
-			if r.review.Stopped {
-				r.preview.Transfer = transferredOf(&done, done.Reason)
-				return nil
-			}
-			if e != nil && done.Done == 0 {
-				return refusal(e)
-			}
-			r.auditDetails = []any{"selected_by", selectedBy(b), "messages", done.Done}
-			if done.Dropped > 0 {
-				r.auditDetails = append(r.auditDetails, "dropped", done.Dropped)
-			}
-			return r.ok(transferredOf(&done, cmp.Or(e, done.Reason)))
-		})
+		return r.transfer(&broker.Transfer{Deed: deed, To: in.To}, &in.MessageSelection, in.AllowDrops)
 	}
+}
+
+func replayMessages(r *request, input input[ops.Replay]) error {
+	in, err := decodeTransfer(r, input)
+	if err != nil {
+		return err
+	}
+	return r.transfer(&broker.Transfer{Deed: broker.Replay, Through: in.ThroughExchange}, &in.MessageSelection, in.AllowDrops)
+}
+
+func deleteMessages(r *request, input input[ops.MessageSelection]) error {
+	in, err := decodeTransfer(r, input)
+	if err != nil {
+		return err
+	}
+	return r.transfer(&broker.Transfer{Deed: broker.Delete}, in, nil)
+}
+
+// decodeTransfer makes the checks that precede those of the fields.
+func decodeTransfer[In any](r *request, input input[In]) (*In, error) {
+	if _, err := r.queueOf(); err != nil {
+		return nil, err
+	}
+	if _, err := input.object(); err != nil {
+		return nil, err
+	}
+	if r.review.MaxLost != nil {
+		return nil, badRequestf(`%s does not apply to an action on messages: use "selection" and "limit"`, api.MaxLostParameter)
+	}
+	return input.decode()
+}
+
+// transfer executes a on the selected messages. Without allowDrops, the broker's setting applies.
+func (r *request) transfer(a *broker.Transfer, in *ops.MessageSelection, allowDrops *bool) error {
+	if in.Limit < 1 || in.Limit > maxTransfer && !r.isPreview() {
+		return badRequestf("limit must be a number from 1 to %d", maxTransfer)
+	}
+	a.Browse = broker.Browse{
+		Queue: r.vars["queue"], From: broker.Before(broker.StageReady), Limit: in.Limit, Scan: maxScan, Time: transferTime,
+	}
+	if r.isPreview() {
+		a.Scan = 0
+		a.Time = previewTime
+	}
+	if allowDrops != nil {
+		a.AllowDrops = *allowDrops
+		a.ForbidDrops = !*allowDrops
+	}
+	if err := readSelection(in, a); err != nil {
+		return err
+	}
+	return r.act(func(c *broker.Conn) error {
+		done, e := c.Transfer(a)
+		if r.review.Stopped {
+			r.preview.Transfer = transferredOf(&done, done.Reason)
+			return nil
+		}
+		if e != nil && done.Done == 0 {
+			return refusal(e)
+		}
+		r.auditDetails = []any{"selected_by", selectedBy(r.parsed), "messages", done.Done}
+		if done.Dropped > 0 {
+			r.auditDetails = append(r.auditDetails, "dropped", done.Dropped)
+		}
+		return r.ok(transferredOf(&done, cmp.Or(e, done.Reason)))
+	})
 }
 
 func transferredOf(done *broker.Transferred, reason *broker.Error) *api.Transferred {
@@ -70,87 +111,36 @@ func transferredOf(done *broker.Transferred, reason *broker.Error) *api.Transfer
 	return v
 }
 
-func transferOf(b body, deed broker.Deed, preview bool) (*broker.Transfer, error) {
-	keys := []string{"filter", "sequences", "all", "limit", "cursor", "selection"}
-	a := &broker.Transfer{Deed: deed, Browse: broker.Browse{From: broker.Before(broker.StageReady), Scan: maxScan, Time: transferTime}}
-	var err error
-	switch deed {
-	case broker.Copy, broker.Move:
-		keys = append(keys, "to", "allow_drops")
-		if err := b.Require("to"); err != nil {
-			return nil, err
-		}
-		if a.To, err = b.Text("to"); err != nil {
-			return nil, err
-		}
-	case broker.Replay:
-		keys = append(keys, "through_exchange", "allow_drops")
-		if a.Through, err = b.Bool("through_exchange", false); err != nil {
-			return nil, err
-		}
-	}
-	if err := known(b, keys...); err != nil {
-		return nil, err
-	}
-	if a.Limit, err = b.Int("limit", transferDefault); err != nil {
-		return nil, err
-	}
-	if a.Limit < 1 || a.Limit > maxTransfer && !preview {
-		return nil, badRequestf("limit must be a number from 1 to %d", maxTransfer)
-	}
-	if preview {
-		a.Scan, a.Time = 0, previewTime
-	}
-	a.AllowDrops, err = b.Bool("allow_drops", false)
-	if err != nil {
-		return nil, err
-	}
-	a.ForbidDrops = b["allow_drops"] != nil && !a.AllowDrops
-	return a, readSelection(b, a)
-}
-
 // readSelection reads the keys that say which messages an action covers.
-func readSelection(b body, a *broker.Transfer) error {
-	all, err := b.Bool("all", false)
-	if err != nil {
-		return err
-	}
-	if b["filter"] != nil {
-		f, ok := b["filter"].(map[string]any)
-		if !ok {
-			return badRequest([]any{"not_json_object", "filter"})
-		}
-		if err := known(f, filterKeys...); err != nil {
+func readSelection(in *ops.MessageSelection, a *broker.Transfer) (err error) {
+	if in.Filter != nil {
+		a.Match, err = filterOf(in.Filter)
+		if err != nil {
 			return err
 		}
-		if a.Match, err = filterOf(f); err != nil {
-			return err
-		}
-		if key := emptyPattern(f); key != "" && !all {
+		if key := emptyPattern(in.Filter); key != "" && !in.All {
 			return badRequestf(`the filter's %s is empty, which matches any value: specify it, or add --all ("all": true)`, key)
 		}
 	}
-	if b["sequences"] != nil {
-		if a.Sequences, a.From, err = sequencesOf(b["sequences"]); err != nil {
+	if in.Sequences.Present {
+		a.Sequences, a.From, err = sequencesOf(in.Sequences.Value)
+		if err != nil {
 			return err
 		}
 		a.Scan = 0 // the others are passed over without a look
 	}
-	if !all && a.Match == nil && a.Sequences == nil {
+	if !in.All && a.Match == nil && a.Sequences == nil {
 		return badRequest(`select messages with "filter", "sequences", or "all": true`)
 	}
-	if s, err := b.Text("cursor"); err != nil {
-		return err
-	} else if s != "" {
-		c, err := broker.ParseCursor(s)
+	if in.Cursor != "" {
+		c, err := broker.ParseCursor(in.Cursor)
 		if err != nil || c.Stage != broker.StageReady {
 			return badRequest("the cursor does not refer to ready messages")
 		}
 		a.From = c
 	}
-	if b["selection"] != nil {
-		text, _ := b["selection"].(string)
-		a.Selection, err = broker.ParseSelection(text)
+	if in.Selection.Present {
+		a.Selection, err = broker.ParseSelection(in.Selection.Text())
 		if err != nil {
 			return badRequest(err.Error())
 		}
@@ -160,23 +150,24 @@ func readSelection(b body, a *broker.Transfer) error {
 
 // emptyPattern names a part of a valid filter that matches any value, or returns "". An unset variable
 // in a script would otherwise select every message.
-func emptyPattern(filter body) string {
-	keys := []string{"body"}
-	regex, _ := filter.Bool("use_regex", false)
-	if regex { // otherwise it must be equal
-		keys = append(keys, "routing_key", "source_queue", "reason")
+func emptyPattern(f *ops.MessageFilter) string {
+	empty := func(text *string) bool { return text != nil && *text == "" }
+	switch {
+	case empty(f.Body):
+		return "body"
+	case !f.UseRegex: // the other values must be equal
+		return ""
+	case empty(f.RoutingKey):
+		return "routing_key"
+	case empty(f.SourceQueue):
+		return "source_queue"
+	case empty(f.Reason):
+		return "reason"
 	}
-	for _, key := range keys {
-		_, given := filter[key]
-		if text, _ := filter.Text(key); given && text == "" {
-			return key
-		}
-	}
-	for _, key := range []string{"headers", "properties"} {
-		values, _ := filter[key].(map[string]any)
+	for _, values := range []map[string]any{f.Headers, f.Properties} {
 		for _, name := range sortedKeys(values) {
 			list, _ := values[name].([]any)
-			if regex && (values[name] == "" || slices.Contains(list, "")) {
+			if values[name] == "" || slices.Contains(list, "") {
 				return "value for " + name
 			}
 		}

@@ -3,20 +3,19 @@ package mgmt
 import (
 	"errors"
 	"slices"
+	"strconv"
 
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/definitions"
 	"github.com/firemq/firemq/internal/jsonobject"
+	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/internal/userevent"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 )
 
 func whoami(r *request) error {
-	return r.ok(struct {
-		Name     string   `json:"name"`
-		Tags     []string `json:"tags"`
-		Internal bool     `json:"is_internal_user"`
-	}{r.user.Name, slices.Concat([]string{}, r.user.Tags), r.user.FromStore()})
+	return r.ok(ops.CurrentUser{Name: r.user.Name, Tags: r.user.Tags, Internal: r.user.FromStore()})
 }
 
 func listUsers(r *request) error {
@@ -65,8 +64,8 @@ func badUser(err error, u *auth.User) error {
 	return badRequest(err.Error())
 }
 
-func putUser(r *request) error {
-	b, err := r.body()
+func putUser(r *request, input input[ops.UserChange]) error {
+	b, err := input.object()
 	if err != nil {
 		return err
 	}
@@ -78,16 +77,20 @@ func putUser(r *request) error {
 	if err := r.s.opt.Broker.CheckUser(&u); err != nil {
 		return badUser(err, &u)
 	}
-	if password, ok := b["password"].(string); ok {
-		e := r.s.opt.Broker.CheckPassword(password)
+	in, err := input.decode()
+	if err != nil {
+		return err
+	}
+	if in.Password != nil {
+		e := r.s.opt.Broker.CheckPassword(*in.Password)
 		if e != nil {
 			return refusal(e)
 		}
-		u.DeriveSCRAM(password)
+		u.DeriveSCRAM(*in.Password)
 	}
 	var grants []auth.Permission
-	if in, ok := b["permissions"].(map[string]any); ok {
-		for vhost, v := range in {
+	if byVHost, ok := in.Permissions.Value.(map[string]any); ok {
+		for vhost, v := range byVHost {
 			p, ok := v.(map[string]any)
 			if !ok || !r.s.opt.Broker.HasVHost(vhost) {
 				return badRequest("vhost_or_user_not_found")
@@ -100,7 +103,7 @@ func putUser(r *request) error {
 		}
 	}
 	store := r.s.opt.Broker.Users()
-	if b["limits"] == nil {
+	if in.Limits.Value == nil {
 		if old, ok := store.User(name); ok {
 			u.Limits = old.Limits
 		}
@@ -114,9 +117,11 @@ func putUser(r *request) error {
 			if _, err := store.SetPermissions(g); err != nil {
 				return badPattern(err)
 			}
+			r.furtherEvents = append(r.furtherEvents, userevent.Event{Key: userevent.PermissionCreated, User: name, VHost: g.VHost})
 		}
 	}
 	r.s.opt.Broker.UsersChanged(r.vars["user"])
+	r.event.Key = userevent.Put(created)
 	return r.done(created)
 }
 
@@ -127,25 +132,13 @@ func deleteUser(r *request) error {
 	return r.done(false)
 }
 
-func deleteUsers(r *request) error {
-	b, err := r.body()
+func deleteUsers(r *request, input input[ops.UserNames]) error {
+	in, err := input.decode()
 	if err != nil {
 		return err
 	}
-	if err := b.Require("users"); err != nil {
-		return err
-	}
-	names, ok := b["users"].([]any)
-	if !ok {
-		return badRequest([]string{"not_list", "users"})
-	}
-	for _, n := range names {
-		if _, ok := n.(string); !ok {
-			return badRequest([]string{"not_string", "users"})
-		}
-	}
-	for _, n := range names {
-		r.s.opt.Broker.DeleteUser(n.(string)) // who is gone already is what was asked for
+	for _, name := range in.Users {
+		r.s.opt.Broker.DeleteUser(name) // a missing user is no error
 	}
 	return r.done(false)
 }
@@ -239,11 +232,11 @@ func badPattern(err error) error {
 	return err
 }
 
-func putPermission(r *request) error {
+func putPermission(r *request, input input[ops.PermissionChange]) error {
 	if err := r.bothKnown(); err != nil {
 		return err
 	}
-	b, err := r.body()
+	b, err := input.object()
 	if err != nil {
 		return err
 	}
@@ -267,25 +260,15 @@ func deletePermission(r *request) error {
 	return r.done(false)
 }
 
-func putTopicPermission(r *request) error {
+func putTopicPermission(r *request, input input[ops.TopicPermissionChange]) error {
 	if err := r.bothKnown(); err != nil {
 		return err
 	}
-	b, err := r.body()
+	in, err := input.decode()
 	if err != nil {
 		return err
 	}
-	if err := b.Require("exchange", "write", "read"); err != nil {
-		return err
-	}
-	p := auth.TopicPermission{User: r.vars["user"], VHost: r.vars["vhost"]}
-	for key, field := range map[string]*string{"exchange": &p.Exchange, "write": &p.Write, "read": &p.Read} {
-		s, ok := b[key].(string)
-		if !ok {
-			return badRequest([]string{"not_string", key})
-		}
-		*field = s
-	}
+	p := auth.TopicPermission{User: r.vars["user"], VHost: r.vars["vhost"], Exchange: in.Exchange, Write: in.Write, Read: in.Read}
 	if err := definitions.CheckSize("topic permission", len(p.Exchange)+len(p.Write)+len(p.Read)); err != nil {
 		return err
 	}
@@ -297,6 +280,7 @@ func putTopicPermission(r *request) error {
 		return badPattern(err)
 	}
 	r.s.opt.Broker.UsersChanged(r.vars["user"])
+	r.event.Exchange = in.Exchange
 	return r.done(!had)
 }
 
@@ -308,22 +292,20 @@ func deleteTopicPermission(r *request) error {
 	if x, ok := r.vars["exchange"]; ok {
 		exchanges = []string{x}
 	}
-	r.s.opt.Broker.Users().ClearTopicPermissions(r.vars["user"], r.vars["vhost"], exchanges...)
+	cleared := r.s.opt.Broker.Users().ClearTopicPermissions(r.vars["user"], r.vars["vhost"], exchanges...)
+	if cleared == 0 {
+		r.event.Key = ""
+	}
 	r.s.opt.Broker.UsersChanged(r.vars["user"])
 	return r.done(false)
 }
 
 func hashPassword(r *request) error {
-	return r.ok(map[string]string{"ok": auth.HashPassword(r.vars["password"])})
+	return r.ok(ops.PasswordHash{Hash: auth.HashPassword(r.vars["password"])})
 }
 
 // userLimits are the names of limits that a user can have.
 var userLimits = []string{"max-connections", "max-channels"}
-
-type userLimitsOf struct {
-	User  string         `json:"user"`
-	Value map[string]int `json:"value"`
-}
 
 func listUserLimits(r *request) error {
 	one, named := r.vars["user"]
@@ -335,42 +317,39 @@ func listUserLimits(r *request) error {
 			return err
 		}
 	}
-	items := []userLimitsOf{}
+	items := []ops.LimitsOfUser{}
 	for _, u := range r.s.opt.Broker.Users().Users() {
 		if len(u.Limits) == 0 || named && u.Name != one || !named && !r.seesAll() && u.Name != r.user.Name {
 			continue
 		}
-		items = append(items, userLimitsOf{u.Name, u.Limits})
+		items = append(items, ops.LimitsOfUser{User: u.Name, Value: u.Limits})
 	}
 	return plain(r, items)
 }
 
 // limitFrom reads the value of one limit of a user or a vhost.
-func limitFrom(r *request, known []string, kind string) (int, error) {
-	b, err := r.body()
+func limitFrom(r *request, input input[ops.Limit], known []string, kind string) (int, error) {
+	in, err := input.decode()
 	if err != nil {
 		return 0, err
 	}
-	if err := b.Require("value"); err != nil {
-		return 0, err
-	}
 	name := r.vars["limit"]
-	n, err := b.Int("value", 0)
-	_, text := b["value"].(string)
+	n, err := strconv.Atoi(in.Value.String())
+	_, text := in.Value.Value.(string)
 	switch {
 	case !slices.Contains(known, name):
-		return 0, badRequestf("Unrecognised terms [{<<\"%s\">>,%v}] in %s", name, jsonobject.Term(b["value"]), kind)
+		return 0, badRequestf("Unrecognised terms [{<<\"%s\">>,%v}] in %s", name, jsonobject.Term(in.Value.Value), kind)
 	case err != nil, text:
-		return 0, badRequestf("%s should be a number, actually was %s", name, jsonobject.Term(b["value"]))
+		return 0, badRequestf("%s should be a number, actually was %s", name, jsonobject.Term(in.Value.Value))
 	}
 	return n, nil
 }
 
-func putUserLimit(r *request) error {
+func putUserLimit(r *request, input input[ops.Limit]) error {
 	if r.known() != nil {
 		return badRequest([]string{"no_such_user", r.vars["user"]})
 	}
-	n, err := limitFrom(r, userLimits, "user-limits")
+	n, err := limitFrom(r, input, userLimits, "user-limits")
 	if err != nil {
 		return err
 	}

@@ -8,6 +8,8 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/definitions"
+	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/internal/userevent"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 	"github.com/firemq/firemq/mgmt/internal/stats"
@@ -63,8 +65,8 @@ func getVHost(r *request) error {
 // queueTypes are what a vhost's default queue type can be.
 var queueTypes = []string{"classic", "quorum", "stream"}
 
-func putVHost(r *request) error {
-	b, err := r.body()
+func putVHost(r *request, input input[ops.VHostChange]) error {
+	in, err := input.decode()
 	if err != nil {
 		return err
 	}
@@ -72,14 +74,9 @@ func putVHost(r *request) error {
 	if err := shortName("vhost", name); err != nil {
 		return err
 	}
-	var m broker.VHostMeta
-	if m.Description, err = b.Text("description"); err != nil {
-		return err
-	}
-	if m.Tags, err = definitions.ParseTags(b["tags"]); err != nil {
-		return err
-	}
-	if m.DefaultQueueType, err = b.Text("default_queue_type"); err != nil {
+	m := broker.VHostMeta{Description: in.Description, DefaultQueueType: in.DefaultQueueType}
+	m.Tags, err = definitions.ParseTags(in.Tags.Value)
+	if err != nil {
 		return err
 	}
 	if m.DefaultQueueType != "" && !slices.Contains(queueTypes, m.DefaultQueueType) {
@@ -88,16 +85,15 @@ func putVHost(r *request) error {
 	if err := definitions.CheckMetadata(&m); err != nil {
 		return err
 	}
-	if m.Tracing, err = b.Bool("tracing", false); err != nil {
-		return err
-	}
 	created, e := r.s.opt.Broker.CreateVHost(name)
 	if e != nil {
 		return refusal(e)
 	}
 	if e := r.s.opt.Broker.ChangeVHostMeta(name, func(old *broker.VHostMeta) {
-		if m.Protected = old.Protected; b["tracing"] == nil {
-			m.Tracing = old.Tracing
+		m.Protected = old.Protected
+		m.Tracing = old.Tracing
+		if in.Tracing != nil {
+			m.Tracing = *in.Tracing
 		}
 		*old = m
 	}); e != nil {
@@ -111,11 +107,15 @@ func putVHost(r *request) error {
 			return err
 		}
 		r.s.opt.Broker.UsersChanged(creator)
+		r.furtherEvents = []userevent.Event{{Key: userevent.PermissionCreated, User: creator, VHost: name}}
 	}
 	return r.done(created)
 }
 
 func deleteVHost(r *request) error {
+	if err := r.requireNoDeniedTopics("delete it"); err != nil {
+		return err
+	}
 	e := r.s.opt.Broker.DeleteVHostWithReview(r.vars["vhost"], r.review)
 	switch {
 	case e == nil:
@@ -149,26 +149,21 @@ func startVHost(r *request) error {
 // vhostLimitNames are the limits that a vhost can have.
 var vhostLimitNames = []string{broker.MaxConnections, broker.MaxQueues}
 
-type vhostLimitsOf struct {
-	VHost string        `json:"vhost"`
-	Value broker.Limits `json:"value"`
-}
-
 func listVHostLimits(r *request) error {
-	items := []vhostLimitsOf{}
+	items := []ops.LimitsOfVHost{}
 	for _, v := range r.visible() {
 		if l := r.s.opt.Broker.VHostLimits(v); len(l) > 0 {
-			items = append(items, vhostLimitsOf{v, l})
+			items = append(items, ops.LimitsOfVHost{VHost: v, Value: l})
 		}
 	}
 	return plain(r, items)
 }
 
-func putVHostLimit(r *request) error {
+func putVHostLimit(r *request, input input[ops.Limit]) error {
 	if r.known() != nil {
 		return errVHostMissing
 	}
-	n, err := limitFrom(r, vhostLimitNames, "limits")
+	n, err := limitFrom(r, input, vhostLimitNames, "limits")
 	if f, ok := err.(*failure); ok {
 		return badRequestf("Validation failed\n\n%s\n", f.reason)
 	}

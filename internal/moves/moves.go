@@ -25,12 +25,12 @@ func ShovelName(queue string) string {
 
 // Request starts a pass.
 type Request struct {
-	ID       string `json:"id"`  // chosen by the client
-	URI      string `json:"uri"` // of the source's vhost
-	Messages int    `json:"messages"`
-	AMQP10   bool   `json:"amqp10"`
+	ID       string `json:"id" is:"audited"` // chosen by the client
+	URI      string `json:"uri" is:"secret"` // of the source's vhost
+	Messages int    `json:"messages" is:"audited"`
+	AMQP10   bool   `json:"amqp10" is:"audited"`
 	// Cautious takes redelivered messages one at a time, because they can be at their delivery limit.
-	Cautious bool `json:"cautious"`
+	Cautious bool `json:"cautious" is:"audited"`
 }
 
 // Status is the state of the move into one queue.
@@ -69,8 +69,8 @@ type Tally struct {
 
 // Question asks how queues would treat arriving messages. The response has a Forecast for each.
 type Question struct {
-	Definitions json.RawMessage `json:"definitions,omitempty"` // to import first
-	Arrivals    []Arrival       `json:"arrivals"`
+	Definitions json.RawMessage `json:"definitions,omitempty" is:"secret"` // to import first
+	Arrivals    []Arrival       `json:"arrivals" is:"audited"`
 }
 
 // Arrival describes the messages for one queue.

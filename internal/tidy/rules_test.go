@@ -92,7 +92,9 @@ func bannedImports(s *source, found report) {
 			found(s, node, "encoding/gob is no format that others can read")
 		case "reflect":
 			// loop reaches into gnet's event loop, text prints any method, json.go writes any of the API's types.
-			if !s.isTest() && s.dir() != "loop" && s.dir() != "frames/amqp/text" && s.path != "mgmt/internal/jsonview/json.go" {
+			// The API's requests and its description follow from struct tags.
+			const reflective patterns = "loop frames/amqp/text internal/ops mgmt/internal/openapi"
+			if !s.isTest() && !reflective.has(s.dir()) && s.path != "mgmt/internal/jsonview/json.go" {
 				found(s, node, "reflect hides from the reader what is called")
 			}
 		}

@@ -1,0 +1,69 @@
+package ops
+
+import "github.com/firemq/firemq/mgmt/api"
+
+var (
+	ListVHosts = Op[None, []api.VHost]{
+		ID: "listVhosts", Route: "GET /vhosts", Access: Member, Takes: Pages | Rates,
+		Summary: "List vhosts",
+	}
+	GetVHost = Op[None, api.VHost]{
+		ID: "getVhost", Route: "GET /vhosts/{vhost}", Access: Administrator, Takes: Columns | Rates,
+		Summary: "Show a vhost",
+	}
+	PutVHost = Op[VHostChange, None]{
+		ID: "putVhost", Route: "PUT /vhosts/{vhost}", Access: Administrator, Statuses: createdOrChanged,
+		Summary: "Create or change a vhost",
+	}
+	DeleteVHost = Op[None, None]{
+		ID: "deleteVhost", Route: "DELETE /vhosts/{vhost}", Access: Administrator, Destructive: true,
+		Summary: "Delete a vhost and its contents",
+	}
+	ProtectVHost = Op[None, None]{
+		ID: "protectVhost", Route: "POST /vhosts/{vhost}/deletion/protection", Access: Administrator,
+		Summary: "Protect a vhost from deletion",
+	}
+	UnprotectVHost = Op[None, None]{
+		ID: "unprotectVhost", Route: "DELETE /vhosts/{vhost}/deletion/protection", Access: Administrator,
+		Summary: "Allow the deletion of a vhost",
+	}
+	StartVHost = Op[None, None]{
+		ID: "startVhost", Route: "POST /vhosts/{vhost}/start/{node}", Access: Administrator,
+		Summary: "Confirm that a vhost is running",
+	}
+	ListVHostLimits = Op[None, []LimitsOfVHost]{
+		ID: "listVhostLimits", Route: "GET /vhost-limits", Access: Member, Takes: List,
+		Summary: "List the limits of vhosts",
+	}
+	GetVHostLimits = Op[None, []LimitsOfVHost]{
+		ID: "getVhostLimits", Route: "GET /vhost-limits/{vhost}", Access: VHostReader, Takes: List,
+		Summary: "Show a vhost's limits",
+	}
+	PutVHostLimit = Op[Limit, None]{
+		ID: "putVhostLimit", Route: "PUT /vhost-limits/{vhost}/{limit}", Access: Administrator, NeedsJSON: true,
+		Summary: "Set max-connections or max-queues for a vhost",
+	}
+	DeleteVHostLimit = Op[None, None]{
+		ID: "deleteVhostLimit", Route: "DELETE /vhost-limits/{vhost}/{limit}", Access: Administrator,
+		Summary: "Remove a vhost's limit",
+	}
+)
+
+// VHostChange replaces a vhost's description, tags and default queue type.
+type VHostChange struct {
+	Description      string        `json:"description" is:"audited"`
+	Tags             Raw[api.Tags] `json:"tags" is:"audited"`
+	DefaultQueueType string        `json:"default_queue_type" is:"audited" enum:"classic,quorum,stream"`
+	Tracing          *bool         `json:"tracing" is:"audited" doc:"Unchanged by default"`
+}
+
+// LimitsOfVHost are the limits of one vhost.
+type LimitsOfVHost struct {
+	VHost string         `json:"vhost"`
+	Value map[string]int `json:"value"`
+}
+
+// Limit is a limit of a vhost or a user.
+type Limit struct {
+	Value Raw[int] `json:"value" is:"required audited"`
+}
