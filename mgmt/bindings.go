@@ -103,7 +103,7 @@ func (r *request) ends() (f broker.BindingFilter, err error) {
 		dest = exchangeSegment(dest)
 	case "q":
 	default:
-		return f, missing
+		return f, missing(ops.PathNotFound)
 	}
 	f.Source, f.Dest = &source, &dest
 	return f, nil
@@ -126,7 +126,7 @@ func postBinding(r *request, input input[ops.NewBinding]) error {
 		return err
 	}
 	if len(r.PostBody()) > maxBindingBody {
-		return badRequest("Exceeded HTTP request body size limit")
+		return badRequest("Exceeded HTTP request body size limit").as(ops.TooLarge)
 	}
 	in, err := input.decode()
 	if err != nil {
@@ -145,11 +145,19 @@ func postBinding(r *request, input input[ops.NewBinding]) error {
 			e = c.BindQueue(*f.Dest, *f.Source, key, args)
 		}
 		if e != nil {
-			return refusal(e)
+			return refusal(e).ifMissing(r.missingEnd(*f.Source))
 		}
 		r.Response.Header.Set("Location", url.PathEscape(*f.Dest)+"/"+url.PathEscape(propertiesKey(key, args)))
 		return r.done(true)
 	})
+}
+
+// missingEnd says which end of a new binding is missing, given that one is.
+func (r *request) missingEnd(source string) ops.Code {
+	if _, exists := r.s.opt.Broker.Exchange(r.vars["vhost"], source); exists {
+		return ops.DestinationNotFound
+	}
+	return ops.ExchangeNotFound
 }
 
 // bindingOf finds the binding of the path.
@@ -161,7 +169,7 @@ func (r *request) bindingOf() (*route.Binding, error) {
 	all := r.s.opt.Broker.Bindings(r.vars["vhost"], f)
 	i := findBinding(all, r.vars["props"])
 	if i < 0 {
-		return nil, missing
+		return nil, missing(ops.BindingNotFound)
 	}
 	return &all[i], nil
 }

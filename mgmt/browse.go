@@ -53,7 +53,7 @@ func (r *request) browseWith(browse browser, in *ops.BrowseQuery, a *broker.Brow
 		})
 		switch {
 		case e != nil && e.Kind == broker.ResourceError:
-			return failed(500, "internal_server_error", e.Text)
+			return failed(ops.Internal, 500, "internal_server_error", e.Text)
 		case e != nil:
 			return refusal(e)
 		case bad != nil:

@@ -67,7 +67,7 @@ func takeOverBucket(r *request, input input[ops.BucketTakeOver]) error {
 }
 
 func (r *request) noBucket() error {
-	return badRequestf("continuous backup is off on %s; start the broker with --bucket", r.s.opt.Node)
+	return badRequestf("continuous backup is off on %s; start the broker with --bucket", r.s.opt.Node).as(ops.NoBucket)
 }
 
 // awaitBucket reports an unfinished upload as an error and not as 202, because a script may discard
@@ -85,15 +85,15 @@ func (r *request) awaitBucket(name string, seconds int, operation func(Bucket, c
 	status := r.s.bucketStatus()
 	switch {
 	case ctx.Err() != nil: // carryOut replaces this if the tenure has ended
-		return failed(fasthttp.StatusGatewayTimeout, "still_running", fmt.Sprintf(
+		return failed(ops.StillRunning, fasthttp.StatusGatewayTimeout, "still_running", fmt.Sprintf(
 			"the %s is still running after %s%s; it continues, see firemq ctl bucket status",
 			name, count(seconds, "second", "seconds"), leftToUpload(status.PendingBytes)))
 	case status.State == api.BucketStandby:
 		return r.unavailable("the cluster's leader is changing; retry")
 	case name == "sync" && status.State == api.BucketGuest:
-		return failed(fasthttp.StatusConflict, "not_writer", fmt.Sprintf("bucket %s failed: %v", name, err))
+		return failed(ops.NotWriter, fasthttp.StatusConflict, "not_writer", fmt.Sprintf("bucket %s failed: %v", name, err))
 	}
-	return failed(fasthttp.StatusBadGateway, "bucket_error", fmt.Sprintf("bucket %s failed: %v", name, err))
+	return failed(ops.BucketFailed, fasthttp.StatusBadGateway, "bucket_error", fmt.Sprintf("bucket %s failed: %v", name, err))
 }
 
 // leftToUpload returns a clause about the pending bytes, unless they are too few to explain a delay.

@@ -65,7 +65,7 @@ func deleteMember(r *request) error {
 
 const membershipTimeout = 15 * time.Second
 
-var errStandalone = badRequest("this broker is not in a cluster; stop it and convert it with `firemq cluster init`")
+var errStandalone = badRequest("this broker is not in a cluster; stop it and convert it with `firemq cluster init`").as(ops.NotClustered)
 
 func (r *request) changeMembers(change func(ctx context.Context, name string) error) error {
 	if r.s.opt.Cluster == nil {
@@ -102,7 +102,7 @@ const awaitStopTimeout = 3 * time.Second
 
 func awaitStop(r *request) error {
 	if tunnelOf(r.RequestCtx) != nil { // from a node that lacks the route; the result would be the leader's
-		return failed(404, "not_found", "this request needs FireMQ 0.2.0 on the node that receives it")
+		return notFound(ops.PathNotFound, "this request needs FireMQ 0.2.0 on the node that receives it")
 	}
 	if r.s.opt.AwaitStop == nil {
 		return r.done(false)
@@ -123,7 +123,7 @@ func (r *request) clusterFailure(ctx context.Context, err error) error {
 	case ctx.Err() != nil:
 		return r.unavailable(status.ErrRetry.Error())
 	case errors.Is(err, status.ErrNoSuchNode):
-		return failed(404, "not_found", err.Error())
+		return notFound(ops.NodeNotFound, err.Error())
 	default:
 		return badRequest(err.Error())
 	}

@@ -171,7 +171,7 @@ func (r *request) connection(w *stats.View, c *broker.ConnView, need jsonview.Pa
 func (r *request) connectionOf(write bool) (broker.ConnRef, error) {
 	c, exists := r.s.opt.Broker.FindConnection(r.vars["connection"])
 	if !exists {
-		return c, missing
+		return c, missing(ops.ConnectionNotFound)
 	}
 	if c.User() == r.user.Name || r.user.HasTag(tagAdministrator) || !write && r.user.HasTag(tagMonitoring) {
 		return c, nil
@@ -347,7 +347,7 @@ func (r *request) channelOf() (c broker.ChannelRef, exists bool) {
 func getChannel(r *request) error {
 	c, exists := r.channelOf()
 	if !exists {
-		return missing
+		return missing(ops.ChannelNotFound)
 	}
 	if !r.seesUser(c.Connection().User()) {
 		return notAuthorised("User not authorised to access object")

@@ -58,7 +58,7 @@ func getProfile(r *request, input input[ops.ProfileQuery]) error {
 			return err
 		}
 	default:
-		return failed(404, "not_found", "unknown profile; use profile, mutex, block, heap, allocs, goroutine or threadcreate")
+		return notFound(ops.ProfileNotFound, "unknown profile; use profile, mutex, block, heap, allocs, goroutine or threadcreate")
 	}
 	if !r.room(out.Len()) {
 		return r.busy()

@@ -46,7 +46,7 @@ func (r *request) exchange(w *stats.View, v *broker.ExchangeView) api.Exchange {
 func (r *request) exchangeOf() (broker.ExchangeView, error) {
 	x, ok := r.s.opt.Broker.Exchange(r.vars["vhost"], exchangeSegment(r.vars["exchange"]))
 	if !ok {
-		return x, missing
+		return x, missing(ops.ExchangeNotFound)
 	}
 	return x, nil
 }

@@ -18,7 +18,7 @@ func exportAll(r *request, input input[ops.ExportQuery]) error {
 
 func exportVHost(r *request, input input[ops.ExportQuery]) error {
 	if r.known() != nil {
-		return badRequest("vhost_not_found")
+		return badRequest("vhost_not_found").as(ops.VHostNotFound)
 	}
 	return r.download(input, definitions.ExportVHost(r.s.opt.Broker, r.s.opt.Version, r.vars["vhost"]))
 }

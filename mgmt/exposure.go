@@ -82,7 +82,7 @@ func (r *request) checkScraper() error {
 	local := r.s.onAdminSocket(r.RequestCtx)
 	if len(r.Request.Header.Peek("Authorization")) == 0 && !local {
 		const reason = "Metrics on this port require a monitoring user; log in as one, or see --metrics-auth"
-		return failed(401, "not_authorized", reason).because(reason)
+		return failed(ops.LoginFailed, 401, "not_authorized", reason).because(reason)
 	}
 	if !local && !r.s.tenure.leading && r.s.opt.Provisional != nil && r.s.opt.Provisional() {
 		return r.unavailable("This node has not copied the cluster's users yet")
@@ -100,7 +100,7 @@ func (r *request) checkPolicyChange(operator bool) error {
 		return nil
 	}
 	const reason = "Broker settings disallow editing of operator policies."
-	return failed(fasthttp.StatusMethodNotAllowed, "method_not_allowed", reason).because(reason)
+	return failed(ops.MethodNotAllowed, fasthttp.StatusMethodNotAllowed, "method_not_allowed", reason).because(reason)
 }
 
 // allowedOrigin returns the origin of an API request if Exposure.CORSOrigins allows it, or "".
@@ -142,6 +142,7 @@ func (s *Server) addHeaders(c *fasthttp.RequestCtx) {
 	}
 	h.Set("Access-Control-Allow-Origin", origin)
 	h.Set("Access-Control-Allow-Credentials", "true")
+	h.Set("Access-Control-Expose-Headers", ops.ErrorHeader)
 	if c.IsOptions() {
 		h.Set("Access-Control-Allow-Methods", string(h.Peek("Allow")))
 		h.Set("Access-Control-Allow-Headers", string(c.Request.Header.Peek("Access-Control-Request-Headers")))

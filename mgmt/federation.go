@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 )
@@ -81,11 +82,11 @@ func restartFederationLink(r *request) error {
 	}
 	id := r.vars["id"]
 	if !slices.ContainsFunc(links, func(l api.FederationLink) bool { return l.ID == id }) {
-		return missing
+		return missing(ops.FederationLinkNotFound)
 	}
 	restarted := r.s.opt.Shovels.RestartFederationLink(id)
 	if !restarted {
-		return missing
+		return missing(ops.FederationLinkNotFound)
 	}
 	return r.done(false)
 }

@@ -37,6 +37,7 @@ func (r *request) health(reason string, extras map[string]any) error {
 	m := map[string]any{"status": "ok"}
 	if reason != "" {
 		status = 503
+		r.Response.Header.Set(ops.ErrorHeader, string(ops.CheckFailed))
 		m["status"], m["reason"] = "failed", reason
 	}
 	for k, v := range extras {

@@ -34,10 +34,10 @@ func (r *request) importInto(input input[ops.Import], vhost string) error {
 	if kind := string(r.Request.Header.ContentType()); strings.HasPrefix(kind, "multipart/form-data") {
 		var err error
 		if p, err = uploaded(kind, p); err != nil {
-			return badRequest("failed_to_parse_json")
+			return badRequest("failed_to_parse_json").as(ops.InvalidJSON)
 		}
 	} else if k := r.Request.Header.ContentType(); len(k) > 0 && !jsonBody(r) && !bytes.HasPrefix(k, []byte("application/x-www-form-urlencoded")) {
-		return &failure{status: 415}
+		return &failure{code: ops.UnsupportedMediaType, status: 415}
 	}
 	// A dry run has its own path because an older broker would ignore a parameter and import.
 	o := definitions.ImportOptions{VHost: vhost, DryRun: strings.HasPrefix(r.path, "/check-definitions"), Review: r.review}
@@ -60,7 +60,7 @@ func (r *request) importInto(input input[ops.Import], vhost string) error {
 	}
 	if e, ok := errors.AsType[definitions.SyntaxError](err); ok {
 		r.warn(api.WarningHeader, []string{e.Error()}) // where RabbitMQ says no more than this
-		return badRequest("failed_to_parse_json")
+		return badRequest("failed_to_parse_json").as(ops.InvalidJSON)
 	}
 	for _, w := range slices.Concat(report.Warnings, report.Notes) {
 		r.s.opt.Log.Warn("definitions: " + w)

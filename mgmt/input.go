@@ -80,12 +80,12 @@ func parseBody(p []byte) (body, error) {
 	if err := api.Decode(p, &b); err != nil || b == nil {
 		var text string
 		if api.Decode(p, &text) == nil {
-			return nil, badRequest("invalid payload: the request body JSON-decoded to a string. Is the input doubly-JSON-encoded?")
+			return nil, badRequest("invalid payload: the request body JSON-decoded to a string. Is the input doubly-JSON-encoded?").as(ops.InvalidJSON)
 		}
-		return nil, badRequest("not_json")
+		return nil, badRequest("not_json").as(ops.InvalidJSON)
 	}
 	if err := jsonobject.CheckNames(p, b); err != nil {
-		return nil, failed(400, "bad_request", err.Error())
+		return nil, badRequest(err.Error())
 	}
 	return b, nil
 }

@@ -101,9 +101,9 @@ func (r *request) groupFailure(code int16) error {
 	case 0:
 		return nil
 	case wire.GroupIDNotFound:
-		return failed(fasthttp.StatusNotFound, "not_found", fmt.Sprintf("no Kafka group '%s' in vhost '%s'", r.vars["name"], r.vars["vhost"]))
+		return notFound(ops.GroupNotFound, fmt.Sprintf("no Kafka group '%s' in vhost '%s'", r.vars["name"], r.vars["vhost"]))
 	case wire.NonEmptyGroup:
-		return failed(fasthttp.StatusConflict, "conflict", fmt.Sprintf("Kafka group '%s' has members; stop its consumers first", r.vars["name"]))
+		return failed(ops.GroupNotEmpty, fasthttp.StatusConflict, "conflict", fmt.Sprintf("Kafka group '%s' has members; stop its consumers first", r.vars["name"]))
 	}
 	return r.unavailable("cannot store all offsets of the group; see the broker's log, then repeat the request")
 }
@@ -155,10 +155,10 @@ func (r *request) partitionsOf(c *broker.Conn, topics []string, only *int) (foun
 		}
 		t := c.KafkaTopic(name)
 		if t == nil {
-			return nil, badRequest(fmt.Sprintf("no Kafka topic '%s' in vhost '%s'", name, r.vars["vhost"]))
+			return nil, badRequest(fmt.Sprintf("no Kafka topic '%s' in vhost '%s'", name, r.vars["vhost"])).as(ops.TopicNotFound)
 		}
 		if single && (*only < 0 || *only >= len(t.Partitions)) {
-			return nil, badRequest(fmt.Sprintf("topic '%s' has only the partitions 0 to %d", name, len(t.Partitions)-1))
+			return nil, badRequest(fmt.Sprintf("topic '%s' has only the partitions 0 to %d", name, len(t.Partitions)-1)).as(ops.PartitionNotFound)
 		}
 		for i, stream := range t.Partitions {
 			if stream == nil || single && i != *only {

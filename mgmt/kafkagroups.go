@@ -102,7 +102,7 @@ func listKafkaGroups(r *request, input input[ops.KafkaGroupQuery]) error {
 func getKafkaGroup(r *request, input input[ops.KafkaGroupQuery]) error {
 	return r.withKafkaGroups(input, func(groups []stats.KafkaGroup) error {
 		if len(groups) == 0 {
-			return missing
+			return missing(ops.GroupNotFound)
 		}
 		return r.ok(groups[0].WithPartitions())
 	})

@@ -3,11 +3,10 @@ package mgmt
 import (
 	"fmt"
 
-	"github.com/valyala/fasthttp"
-
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/acl"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 	"github.com/firemq/firemq/session/kafka"
@@ -72,7 +71,7 @@ func abortKafkaTransaction(r *request) error {
 		case e.Code == wire.CoordinatorNotAvailable:
 			return r.unavailable(e.Text)
 		}
-		return failed(fasthttp.StatusNotFound, "not_found", fmt.Sprintf("no open Kafka transaction '%s' in vhost '%s'", id, r.vars["vhost"]))
+		return notFound(ops.TransactionNotFound, fmt.Sprintf("no open Kafka transaction '%s' in vhost '%s'", id, r.vars["vhost"]))
 	})
 	if err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 	"github.com/firemq/firemq/broker/definitions"
 	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/internal/linkdef"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -64,10 +65,10 @@ func (r *request) checkLinkURI(uri *linkdef.URI) error {
 }
 
 // deleteLink responds after the parameter's links have disconnected.
-func (r *request) deleteLink(component string) error {
+func (r *request) deleteLink(component string, absent ops.Code) error {
 	p, exists := r.linkParameter(component)
 	if !exists {
-		return missing
+		return missing(absent)
 	}
 	err := r.s.opt.Broker.DeleteParameter(p)
 	if err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/firemq/firemq/broker/pattern"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 )
@@ -109,7 +110,7 @@ func (l *listing[S, T]) pick(r *request, p *api.Page[T]) (items []S, err error) 
 		items = items[min(from, len(items)):]
 	}
 	if err == nil && from > p.FilteredCount { // the page behind a full last one is empty
-		err = failed(400, "page_out_of_range", fmt.Sprintf("Page out of range, page: %d page size: %d, len: %d", p.Page, p.PageSize, p.FilteredCount))
+		err = failed(ops.PageOutOfRange, 400, "page_out_of_range", fmt.Sprintf("Page out of range, page: %d page size: %d, len: %d", p.Page, p.PageSize, p.FilteredCount))
 	}
 	return items, err
 }
@@ -251,7 +252,7 @@ func (r *request) page(p any) error {
 }
 
 func (r *request) pageOf() (page, size int, err error) {
-	invalid := failed(400, "bad_request", "Pagination parameters are invalid")
+	invalid := badRequest("Pagination parameters are invalid")
 	page, e := strconv.Atoi(r.common.Page.Text())
 	if e != nil {
 		return 0, 0, invalid
@@ -264,7 +265,7 @@ func (r *request) pageOf() (page, size int, err error) {
 		}
 	}
 	if page < 1 || page > 1<<30 || size < 1 || size > pageSizeMax {
-		return 0, 0, failed(400, "invalid_pagination_parameters",
+		return 0, 0, failed(ops.InvalidRequest, 400, "invalid_pagination_parameters",
 			fmt.Sprintf("Invalid pagination parameters: page number %d, page size %s", page, shown))
 	}
 	return page, size, nil

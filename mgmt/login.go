@@ -9,6 +9,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 // credentials reads the Basic header. present is false when there is none; an error is a malformed one.
@@ -40,13 +41,13 @@ func (r *request) login(name, password string) (*auth.User, *failure) {
 	if e == nil {
 		return u, nil
 	}
-	f := failed(401, "not_authorized", "Not_Authorized")
+	f := failed(ops.LoginFailed, 401, "not_authorized", "Not_Authorized")
 	switch e.Kind {
 	case broker.NotAllowed:
-		f = failed(401, "not_authorised", "User can only log in via localhost")
+		f = failed(ops.LoginFailed, 401, "not_authorised", "User can only log in via localhost")
 	case broker.LoginLimited:
 		r.Response.Header.Set("Retry-After", strconv.Itoa(int(broker.LoginPause/time.Second)))
-		f = failed(429, "too_many_requests", "Too many failed logins")
+		f = failed(ops.LoginThrottled, 429, "too_many_requests", "Too many failed logins")
 	}
 	r.s.opt.Log.Warn("login refused", "peer", r.client().String(), "user", name[:min(len(name), loggedName)], "vhost", r.vars["vhost"], "code", f.status, "reason", e.Cause)
 	return nil, f

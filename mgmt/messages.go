@@ -54,7 +54,7 @@ func publish(r *request, input input[ops.NewMessage]) error {
 	}
 	x, err := r.exchangeOf()
 	if err != nil {
-		return failed(404, "not_found", "exchange_not_found")
+		return notFound(ops.ExchangeNotFound, "exchange_not_found")
 	}
 	in, err := input.decode()
 	if err != nil {
@@ -106,7 +106,7 @@ func (r *request) publishConfirmed(build func(*broker.Conn) (*broker.Publish, er
 			if e.Kind == broker.AccessRefused {
 				return refusal(e)
 			}
-			return badRequest(replyText(e))
+			return badRequest(replyText(e)).as(refusal(e).code).ifMissing(ops.ExchangeNotFound)
 		}
 		select {
 		case e = <-out.settled:
@@ -116,7 +116,7 @@ func (r *request) publishConfirmed(build func(*broker.Conn) (*broker.Publish, er
 			return fmt.Errorf("no confirm within %s", confirmWait)
 		}
 		if e != nil {
-			return badRequest("rejected Unable to publish message. Check queue limits.")
+			return badRequest("rejected Unable to publish message. Check queue limits.").as(ops.Rejected)
 		}
 		return r.ok(ops.Routed{Routed: !out.returned})
 	})
@@ -286,7 +286,7 @@ func getMessages(r *request, input input[ops.Fetch]) error {
 		return err
 	}
 	if _, err := r.queueOf(); err != nil {
-		return failed(404, "not_found", "queue_not_found")
+		return notFound(ops.QueueNotFound, "queue_not_found")
 	}
 	in, err := input.decode()
 	if err != nil {
@@ -324,7 +324,7 @@ func getMessages(r *request, input input[ops.Fetch]) error {
 			}
 			switch {
 			case e != nil && e.Kind == broker.ResourceLocked:
-				return badRequest(replyText(e))
+				return badRequest(replyText(e)).as(ops.QueueLocked)
 			case e != nil:
 				return refusal(e)
 			case bad != nil:

@@ -27,6 +27,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/admission"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
 	"github.com/firemq/firemq/mgmt/internal/metrics"
@@ -249,16 +250,16 @@ func NodeName() string {
 
 // unreadable answers a request that could not be read.
 func unreadable(c *fasthttp.RequestCtx, err error) {
-	reason, status := "Malformed request", fasthttp.StatusBadRequest
+	f := badRequest("Malformed request")
 	var small *fasthttp.ErrSmallBuffer
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		reason, status = "Request timed out", fasthttp.StatusRequestTimeout
+		f = failed(ops.RequestTimeout, fasthttp.StatusRequestTimeout, "bad_request", "Request timed out")
 	case errors.As(err, &small):
-		reason, status = "Exceeded HTTP header size limit", fasthttp.StatusRequestHeaderFieldsTooLarge
+		f = failed(ops.TooLarge, fasthttp.StatusRequestHeaderFieldsTooLarge, "bad_request", "Exceeded HTTP header size limit")
 	}
 	r := &request{RequestCtx: c}
-	r.write(failed(status, "bad_request", reason))
+	r.write(f)
 	c.SetConnectionClose()
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/internal/moves"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 // The routes with which "firemq migrate" moves messages into this broker.
@@ -26,7 +27,7 @@ type passes interface {
 func (r *request) pass() (all passes, vhost, name string, err error) {
 	all, ok := r.s.opt.Shovels.(passes)
 	if !ok {
-		return nil, "", "", missing
+		return nil, "", "", missing(ops.PathNotFound)
 	}
 	return all, r.vars["vhost"], moves.ShovelName(r.vars["queue"]), nil
 }
@@ -71,7 +72,7 @@ func putMove(r *request, input input[moves.Request]) error {
 	}
 	err = all.StartPass(p, q.Name(), body, config)
 	if errors.Is(err, linkdef.ErrMoving) {
-		return failed(fasthttp.StatusConflict, "conflict", err.Error()).because(err.Error())
+		return failed(ops.MoveRunning, fasthttp.StatusConflict, "conflict", err.Error()).because(err.Error())
 	}
 	if err != nil {
 		return badRequest(err.Error())

@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 	"github.com/firemq/firemq/session/mqtt"
@@ -15,7 +16,7 @@ const maxShownSubscriptions = 1000
 // mqttHub returns the MQTT state of the request's broker.
 func (r *request) mqttHub() (*mqtt.Hub, error) {
 	if r.s.opt.MQTTHub == nil {
-		return nil, missing
+		return nil, missing(ops.PathNotFound)
 	}
 	hub := r.s.opt.MQTTHub(r.s.opt.Broker)
 	if hub == nil {
@@ -58,7 +59,7 @@ func getMQTTSession(r *request) error {
 	vhost, id := r.vars["vhost"], r.vars["client_id"]
 	view, exists := hub.Session(vhost, id)
 	if !exists {
-		return missing
+		return missing(ops.SessionNotFound)
 	}
 	if !r.seesUser(view.User) {
 		return notAuthorised("User not authorised to access object")

@@ -253,7 +253,7 @@ func (r *request) thisNode() error {
 		return badRequestf("this is node %s; send the request to the HTTP API of %s", r.s.opt.Node, r.vars["node"])
 	}
 	if r.vars["node"] != r.s.opt.Node {
-		return missing
+		return missing(ops.NodeNotFound)
 	}
 	return nil
 }

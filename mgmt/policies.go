@@ -43,7 +43,7 @@ func getPolicy(operator bool) handler {
 				return r.ok(p)
 			}
 		}
-		return missing
+		return missing(ops.PolicyNotFound)
 	}
 }
 
@@ -90,7 +90,7 @@ func deletePolicy(operator bool) handler {
 		}
 		update := broker.NewPolicyUpdate(r.s.opt.Broker)
 		if e := update.Delete(r.vars["vhost"], r.vars["name"], operator); e != nil {
-			return missing
+			return r.missingUnder(ops.PolicyNotFound)
 		}
 		err = r.runPolicyUpdate(update, nil, operator)
 		if err != nil {
@@ -118,7 +118,7 @@ func (r *request) parameterOf() (*api.Parameter, error) {
 			return &p, nil
 		}
 	}
-	return nil, missing
+	return nil, missing(ops.ParameterNotFound)
 }
 
 func getParameter(r *request) error {
@@ -191,7 +191,7 @@ func deleteParameter(r *request) error {
 	}
 	switch r.vars["component"] {
 	case linkdef.ComponentShovel, linkdef.ComponentUpstream, linkdef.ComponentUpstreamSet:
-		return r.deleteLink(r.vars["component"])
+		return r.deleteLink(r.vars["component"], ops.ParameterNotFound)
 	case componentPolicy:
 		return badRequest("policies may not be cleared using this method")
 	case componentOperatorPolicy:
@@ -247,7 +247,7 @@ func getGlobal(r *request) error {
 			return r.ok(g)
 		}
 	}
-	return missing
+	return missing(ops.ParameterNotFound)
 }
 
 func putGlobal(r *request, input input[ops.GlobalParameterChange]) error {
@@ -267,10 +267,10 @@ func putGlobal(r *request, input input[ops.GlobalParameterChange]) error {
 
 func deleteGlobal(r *request) error {
 	if r.vars["name"] == acl.DefaultParameter {
-		return missing
+		return missing(ops.ParameterNotFound)
 	}
 	if !r.s.opt.Broker.DeleteGlobal(r.vars["name"]) {
-		return missing
+		return missing(ops.ParameterNotFound)
 	}
 	return r.done(false)
 }

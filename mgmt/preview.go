@@ -53,11 +53,11 @@ func (r *request) handleReviewed() error {
 	case r.review == nil:
 	case r.review.Stopped && r.review.Exceeded():
 		reason := r.review.Approve().Text
-		return failed(fasthttp.StatusConflict, "conflict", reason).because(reason)
+		return failed(ops.WouldLoseMessages, fasthttp.StatusConflict, "conflict", reason).because(reason)
 	case r.review.Stopped:
 		return r.showPreview()
 	case r.review.DryRun && err == nil: // the object was deleted meanwhile
-		return missing
+		return missing(ops.NotFound)
 	case r.review.Approved && !r.review.Predicted && err == nil:
 		r.Response.Header.Set(api.LostHeader, strconv.Itoa(r.review.Lost))
 		r.auditDetails = append(r.auditDetails, "messages_lost", r.review.Lost)

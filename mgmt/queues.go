@@ -200,7 +200,7 @@ func showTypeFields(q *api.Queue, v *broker.QueueView) {
 func (r *request) queueOf() (*broker.Queue, error) {
 	q, ok := r.s.opt.Broker.Queue(r.vars["vhost"], r.vars["queue"])
 	if !ok {
-		return nil, missing
+		return nil, r.missingUnder(ops.QueueNotFound)
 	}
 	return q, nil
 }
@@ -237,13 +237,13 @@ func putQueue(r *request, input input[ops.QueueDeclaration]) error {
 	}
 	d := broker.QueueDeclare{Name: r.vars["queue"], Durable: in.Durable, AutoDelete: in.AutoDelete, Args: ops.Table(in.Arguments)}
 	if in.Node != "" && !r.s.isMember(in.Node) {
-		return badRequestf("Node %s could not be contacted", in.Node)
+		return badRequestf("Node %s could not be contacted", in.Node).as(ops.NodeNotFound)
 	}
 	if err := shortName("queue", d.Name); err != nil {
 		return err
 	}
 	if d.Name == "" {
-		return missing
+		return missing(ops.QueueNotFound)
 	}
 	_, existed := r.s.opt.Broker.Queue(r.vars["vhost"], d.Name)
 	return r.act(func(c *broker.Conn) error {

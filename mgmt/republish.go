@@ -85,7 +85,7 @@ func findOriginal(c *broker.Conn, q *broker.Queue, in *ops.EditedCopy) (*message
 	case e != nil:
 		return nil, refusal(e)
 	}
-	return nil, failed(404, "not_found", fmt.Sprintf(
+	return nil, notFound(ops.MessageNotFound, fmt.Sprintf(
 		"nothing was published: message %d was delivered or removed, or the broker has restarted; browse again", seq))
 }
 

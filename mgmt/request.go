@@ -47,6 +47,7 @@ type request struct {
 
 // failure is an answer other than success.
 type failure struct {
+	code   ops.Code
 	status int
 	error  string // the JSON key "error"
 	reason any    // the JSON key "reason"; nil: no body
@@ -55,8 +56,8 @@ type failure struct {
 
 func (f *failure) Error() string { return fmt.Sprint(f.error, ": ", f.reason) }
 
-func failed(status int, word string, reason any) *failure {
-	return &failure{status: status, error: word, reason: reason}
+func failed(code ops.Code, status int, word string, reason any) *failure {
+	return &failure{code: code, status: status, error: word, reason: reason}
 }
 
 // because makes f a refusal, which is logged.
@@ -65,32 +66,50 @@ func (f *failure) because(cause string) *failure {
 	return f
 }
 
-func badRequest(reason any) *failure { return failed(400, "bad_request", reason) }
+// as returns a copy of f with a more exact code.
+func (f *failure) as(code ops.Code) *failure {
+	exact := *f
+	exact.code = code
+	return &exact
+}
+
+// ifMissing names the object behind the broker's NotFound, which only the caller knows.
+func (f *failure) ifMissing(code ops.Code) *failure {
+	if f.code != ops.NotFound {
+		return f
+	}
+	return f.as(code)
+}
+
+func badRequest(reason any) *failure { return failed(ops.InvalidRequest, 400, "bad_request", reason) }
 
 func badRequestf(format string, args ...any) *failure {
 	return badRequest(fmt.Sprintf(format, args...))
 }
 
 func notAuthorised(reason string) *failure {
-	return failed(401, "not_authorised", reason).because(reason)
+	return failed(ops.AccessDenied, 401, "not_authorised", reason).because(reason)
 }
 
-// missing is the answer for an object or a path that does not exist.
-var missing = failed(404, "Object Not Found", "Not Found")
+// missing is the usual response for an object or a path that does not exist.
+func missing(code ops.Code) *failure { return failed(code, 404, "Object Not Found", "Not Found") }
 
-var errStopping = failed(fasthttp.StatusServiceUnavailable, temporary, "the broker is stopping or no longer leads its cluster; repeat the request")
+// notFound is missing with a reason.
+func notFound(code ops.Code, reason string) *failure { return failed(code, 404, "not_found", reason) }
+
+var errStopping = failed(ops.Unavailable, fasthttp.StatusServiceUnavailable, temporary, "the broker is stopping or no longer leads its cluster; repeat the request")
 
 // temporary is the error of a failure that has the header Retry-After.
 const temporary = "service_unavailable"
 
-var errVHostMissing = failed(404, "not_found", "vhost_not_found")
+var errVHostMissing = notFound(ops.VHostNotFound, "vhost_not_found")
 
 // refusal turns the broker's refusal of a verb into an answer. prefix is put before the text where an
 // endpoint shows AMQP's reply code too.
 func refusal(e *broker.Error) *failure {
 	switch e.Kind {
 	case broker.NotFound:
-		return failed(404, "not_found", e.Text).because(e.Text)
+		return notFound(ops.NotFound, e.Text).because(e.Text)
 	case broker.AccessRefused, broker.NotAllowed:
 		if e.IsACL() { // the permissions would not explain it
 			return notAuthorised(e.Text)
@@ -98,13 +117,16 @@ func refusal(e *broker.Error) *failure {
 		return notAuthorised("Access refused.").because(e.Text)
 	case broker.ConnectionForced:
 		return errStopping
+	case broker.ResourceLocked:
+		return badRequest(e.Text).as(ops.QueueLocked).because(e.Text)
 	}
-	return badRequest(e.Text).because(e.Text)
+	return badRequest(e.Text).as(ops.Rejected).because(e.Text)
 }
 
 // write ends the request with a failure.
 func (r *request) write(f *failure) {
 	r.SetStatusCode(f.status)
+	r.Response.Header.Set(ops.ErrorHeader, string(f.code))
 	if f.status == fasthttp.StatusUnauthorized && f.error == "not_authorized" {
 		r.Response.Header.Set("WWW-Authenticate", challenge)
 	}
@@ -232,18 +254,18 @@ func (r *request) busy() error {
 
 // unavailable has the client try again later.
 func (r *request) unavailable(reason string) error {
-	return failed(fasthttp.StatusServiceUnavailable, temporary, reason)
+	return failed(ops.Unavailable, fasthttp.StatusServiceUnavailable, temporary, reason)
 }
 
 // bodyFailure maps an error of httpd's body functions to a response.
 func (r *request) bodyFailure(err error, limit int) error {
 	switch err {
 	case httpd.ErrTooLarge:
-		return failed(fasthttp.StatusRequestEntityTooLarge, "bad_request", fmt.Sprintf("Exceeded HTTP request body size limit of %d bytes", limit))
+		return failed(ops.TooLarge, fasthttp.StatusRequestEntityTooLarge, "bad_request", fmt.Sprintf("Exceeded HTTP request body size limit of %d bytes", limit))
 	case httpd.ErrBusy:
 		return r.busy()
 	case httpd.ErrTimeout:
-		return failed(fasthttp.StatusRequestTimeout, "request_timeout", "Request body timed out")
+		return failed(ops.RequestTimeout, fasthttp.StatusRequestTimeout, "request_timeout", "Request body timed out")
 	case httpd.ErrIncomplete:
 		return badRequest("Request body is incomplete")
 	}
@@ -271,7 +293,7 @@ func (r *request) rates() (*stats.View, error) {
 			continue
 		}
 		if age <= 0 || incr <= 0 || age > maxAge || incr > maxAge {
-			return nil, failed(400, "invalid_range_parameters", fmt.Sprintf("Invalid range parameters: age %d, incr %d", age, incr))
+			return nil, failed(ops.InvalidRequest, 400, "invalid_range_parameters", fmt.Sprintf("Invalid range parameters: age %d, incr %d", age, incr))
 		}
 		*w.window = stats.Window{Age: int64(age) * 1000, Incr: int64(incr) * 1000}
 	}

@@ -180,7 +180,7 @@ func (r *request) fail(err error) {
 	f, ok := errors.AsType[*failure](err)
 	if !ok {
 		r.s.opt.Log.Error("management API request failed", "method", string(r.Method()), "path", string(r.Path()), "error", err)
-		f = failed(500, "internal_server_error", "see the broker's log")
+		f = failed(ops.Internal, 500, "internal_server_error", "see the broker's log")
 	}
 	if f.cause != "" {
 		r.logRefusal(f)
@@ -213,7 +213,7 @@ func (s *Server) newRequest(c *fasthttp.RequestCtx, segments []string) (*request
 func (r *request) check(segments []string) error {
 	if len(segments) == 0 {
 		if _, ok := splitPath(string(r.URI().PathOriginal())); !ok {
-			return &failure{status: 400}
+			return &failure{code: ops.InvalidRequest, status: 400}
 		}
 		r.Response.Header.Set("Location", "/api/index.html")
 		r.SetStatusCode(fasthttp.StatusMovedPermanently)
@@ -221,7 +221,7 @@ func (r *request) check(segments []string) error {
 	}
 	e, vars := r.s.router.find(segments)
 	if e == nil {
-		return missing
+		return missing(ops.PathNotFound)
 	}
 	if node, ok := vars["node"]; ok {
 		vars["node"] = r.s.resolveNode(node)
@@ -239,10 +239,10 @@ func (r *request) check(segments []string) error {
 	op := e.operation(method)
 	if op == nil {
 		r.Response.Header.Set("Allow", e.allow())
-		return &failure{status: 405}
+		return &failure{code: ops.MethodNotAllowed, status: 405}
 	}
 	if crossSite(r) {
-		return failed(403, "not_authorised", "Requests from another site are refused").because("cross-site request")
+		return failed(ops.CrossSite, 403, "not_authorised", "Requests from another site are refused").because("cross-site request")
 	}
 	r.op = op
 	r.most = op.mostBody(r.s)
@@ -263,16 +263,16 @@ func (r *request) check(segments []string) error {
 		}
 	}
 	if _, err := url.QueryUnescape(string(r.URI().QueryString())); err != nil {
-		return &failure{status: 400}
+		return &failure{code: ops.InvalidRequest, status: 400}
 	}
 	if method == fasthttp.MethodPut && !utf8.Valid([]byte(strings.Join(segments, "/"))) {
-		return failed(400, "bad_request", "Names must be valid UTF-8")
+		return badRequest("Names must be valid UTF-8")
 	}
 	if !acceptsJSON(string(r.Request.Header.Peek("Accept"))) {
-		return &failure{status: 406}
+		return &failure{code: ops.NotAcceptable, status: 406}
 	}
 	if op.NeedsJSON && !jsonBody(r) {
-		return &failure{status: 415}
+		return &failure{code: ops.UnsupportedMediaType, status: 415}
 	}
 	if get := e.operation("GET"); get != nil && e.operation("PUT") != nil && r.writes() {
 		if err := r.precondition(get.handle); err != nil {
@@ -304,7 +304,7 @@ func (r *request) precondition(get handler) error {
 	}
 	exists := err == nil
 	if len(match) > 0 && !(exists && strings.TrimSpace(string(match)) == "*") || len(none) > 0 && exists {
-		return &failure{status: 412}
+		return &failure{code: ops.PreconditionFailed, status: 412}
 	}
 	return nil
 }
@@ -352,7 +352,7 @@ func (r *request) identify() error {
 	}
 	name, password, present, err := credentials(header)
 	if err != nil {
-		return &failure{status: 400}
+		return &failure{code: ops.InvalidRequest, status: 400}
 	}
 	if !present && r.s.onAdminSocket(r.RequestCtx) {
 		r.user = owner
@@ -360,7 +360,7 @@ func (r *request) identify() error {
 	}
 	if !present {
 		r.Response.Header.Set("WWW-Authenticate", challenge)
-		return failed(401, "not_authorised", "Not_Authorized")
+		return failed(ops.LoginFailed, 401, "not_authorised", "Not_Authorized")
 	}
 	u, f := r.login(name, password)
 	if f != nil {
@@ -385,7 +385,7 @@ func (r *request) authorise(need ops.Access) error {
 		return notAuthorised("User not authorised to access object") // whatever vhosts there are
 	}
 	vhost, inVHost := r.vars["vhost"]
-	noVHost := *missing
+	noVHost := *missing(ops.VHostNotFound)
 	if r.IsPut() || r.IsPost() {
 		noVHost = *errVHostMissing
 	}

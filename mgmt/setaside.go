@@ -19,7 +19,7 @@ func setAside(r *request, input input[ops.SetAside]) error {
 	link, found := r.s.opt.Shovels.BlockedBy(r.vars["id"])
 	admin := r.user.HasTag(tagAdministrator)
 	if !found || !admin && (link.VHost == "" || !r.s.opens(r.user, link.VHost)) {
-		return failed(fasthttp.StatusNotFound, "not_found", linkdef.ErrNotRefused.Error())
+		return notFound(ops.MessageNotFound, linkdef.ErrNotRefused.Error())
 	}
 	if !admin && link.SourceQueue != "" && !r.mayRead(link.SourceVHost, link.SourceQueue) {
 		return notAuthorised("Setting a message aside needs the read permission on the link's source queue")
@@ -34,12 +34,12 @@ func setAside(r *request, input input[ops.SetAside]) error {
 	_, needsConsent := errors.AsType[*linkdef.ConsentError](err)
 	switch {
 	case needsConsent:
-		return failed(fasthttp.StatusConflict, "conflict", "cannot set the message aside: "+err.Error()+
+		return failed(ops.WouldLoseMessages, fasthttp.StatusConflict, "conflict", "cannot set the message aside: "+err.Error()+
 			`; make the queue dead-letter to a queue with room, or confirm with "discard": true (--discard in firemq ctl)`)
 	case errors.Is(err, linkdef.ErrBusy):
 		return r.unavailable(err.Error())
 	case err != nil:
-		return failed(fasthttp.StatusNotFound, "not_found", err.Error())
+		return notFound(ops.MessageNotFound, err.Error())
 	case requeued:
 		return r.ok(ops.SetAsideResult{Result: "the source had already requeued the message, so the link dropped only its copy; " +
 			"set it aside again when it blocks the link"})

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/firemq/firemq/internal/linkdef"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -48,7 +49,7 @@ func getShovel(r *request) error {
 	if i := slices.IndexFunc(all, func(s api.Shovel) bool { return s.Name == r.vars["name"] }); i >= 0 {
 		return r.ok(all[i])
 	}
-	return missing
+	return missing(ops.ShovelNotFound)
 }
 
 func deleteShovel(r *request) error {
@@ -58,12 +59,12 @@ func deleteShovel(r *request) error {
 			return r.done(false)
 		}
 	}
-	return r.deleteLink(linkdef.ComponentShovel)
+	return r.deleteLink(linkdef.ComponentShovel, ops.ShovelNotFound)
 }
 
 func restartShovel(r *request) error {
 	if !r.s.opt.Shovels.Restart(r.vars["vhost"], r.vars["name"]) {
-		return missing
+		return missing(ops.ShovelNotFound)
 	}
 	return r.done(false)
 }

@@ -76,7 +76,7 @@ func (r *request) refusePassword(name string) *failure {
 		return nil
 	}
 	const reason = "HTTP access denied: basic auth disabled"
-	return failed(401, "not_authorised", reason).because("password logins are disabled by oauth.http_passwords")
+	return failed(ops.LoginFailed, 401, "not_authorised", reason).because("password logins are disabled by oauth.http_passwords")
 }
 
 // serveSSO serves the paths of single sign-on, and reports whether the request had one.
@@ -152,7 +152,7 @@ func (r *request) bearer() string {
 // builds the grant itself, so that a caller cannot use the client secret for anything else.
 func callProvider(r *request) error {
 	if crossSite(r) {
-		return failed(403, "not_authorised", "Requests from another site are refused").because("cross-site request")
+		return failed(ops.CrossSite, 403, "not_authorised", "Requests from another site are refused").because("cross-site request")
 	}
 	err := r.readBody(maxLoginBody)
 	if err != nil {
@@ -188,7 +188,7 @@ func callProvider(r *request) error {
 		out, err = providers[i].Client.Redeem(r.s.ctx, grant, string(r.Request.Header.Peek("Origin")))
 	}
 	if err != nil {
-		return failed(502, "sso_failed", "The request to the identity provider failed. The broker's log has the reason.").because(err.Error())
+		return failed(ops.SSOFailed, 502, "sso_failed", "The request to the identity provider failed. The broker's log has the reason.").because(err.Error())
 	}
 	return r.private(out)
 }

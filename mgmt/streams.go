@@ -107,7 +107,7 @@ func listStreamPublishers(r *request) error {
 func getStreamTracking(r *request) error {
 	q, err := r.queueOf()
 	if err != nil || !q.IsStream() {
-		return missing
+		return missing(ops.StreamNotFound)
 	}
 	return r.act(func(c *broker.Conn) error {
 		if _, e := c.StreamStats(q.Name()); e != nil { // checks the read permission
@@ -130,7 +130,7 @@ func putStreamOffset(r *request, input input[ops.StreamOffset]) error {
 	}
 	return r.act(func(c *broker.Conn) error {
 		if e := c.StoreOffset(r.vars["queue"], r.vars["name"], offset); e != nil {
-			return refusal(e)
+			return refusal(e).ifMissing(ops.StreamNotFound)
 		}
 		return r.done(false)
 	})
@@ -142,7 +142,7 @@ func putSuperStream(r *request, input input[ops.SuperStreamDeclaration]) error {
 		return err
 	}
 	if in.Node != "" && !r.s.isMember(in.Node) {
-		return badRequestf("Node %s is not a cluster member", in.Node)
+		return badRequestf("Node %s is not a cluster member", in.Node).as(ops.NodeNotFound)
 	}
 	keys, err := bindingKeys(in)
 	if err != nil {
@@ -200,7 +200,7 @@ func bindingKeys(in *ops.SuperStreamDeclaration) (keys []string, err error) {
 func deleteSuperStream(r *request) error {
 	return r.act(func(c *broker.Conn) error {
 		if e := c.DeleteSuperStream(r.vars["name"]); e != nil {
-			return refusal(e)
+			return refusal(e).ifMissing(ops.SuperStreamNotFound)
 		}
 		return r.done(false)
 	})

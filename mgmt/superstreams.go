@@ -2,6 +2,7 @@ package mgmt
 
 import (
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 )
@@ -41,11 +42,11 @@ func getSuperStream(r *request) error {
 func (r *request) superStreamOf() (*superStream, error) {
 	x, ok := r.s.opt.Broker.Exchange(r.vars["vhost"], r.vars["name"])
 	if !ok {
-		return nil, missing
+		return nil, missing(ops.SuperStreamNotFound)
 	}
 	partitions, ok := r.s.opt.Broker.SuperStream(&x)
 	if !ok || r.hidesTopic(x.VHost, x.Name) {
-		return nil, missing
+		return nil, missing(ops.SuperStreamNotFound)
 	}
 	return &superStream{x.VHost, x.Name, partitions}, nil
 }

@@ -90,7 +90,7 @@ func (r *request) transfer(a *broker.Transfer, in *ops.MessageSelection, allowDr
 			return nil
 		}
 		if e != nil && done.Done == 0 {
-			return refusal(e)
+			return refusal(e).ifMissing(ops.DestinationNotFound)
 		}
 		r.auditDetails = []any{"selected_by", selectedBy(r.parsed), "messages", done.Done}
 		if done.Dropped > 0 {

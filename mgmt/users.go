@@ -1,6 +1,7 @@
 package mgmt
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strconv"
@@ -40,7 +41,7 @@ func listUsersWithoutPermissions(r *request) error {
 func (r *request) namedUser() (*auth.User, error) {
 	u, ok := r.s.opt.Broker.Users().User(r.vars["user"])
 	if !ok {
-		return nil, missing
+		return nil, missing(ops.UserNotFound)
 	}
 	return u, nil
 }
@@ -92,7 +93,10 @@ func putUser(r *request, input input[ops.UserChange]) error {
 	if byVHost, ok := in.Permissions.Value.(map[string]any); ok {
 		for vhost, v := range byVHost {
 			p, ok := v.(map[string]any)
-			if !ok || !r.s.opt.Broker.HasVHost(vhost) {
+			if !r.s.opt.Broker.HasVHost(vhost) {
+				return badRequest("vhost_or_user_not_found").as(ops.VHostNotFound)
+			}
+			if !ok {
 				return badRequest("vhost_or_user_not_found")
 			}
 			g, err := definitions.ParsePermission(name, vhost, p)
@@ -127,7 +131,7 @@ func putUser(r *request, input input[ops.UserChange]) error {
 
 func deleteUser(r *request) error {
 	if !r.s.opt.Broker.DeleteUser(r.vars["user"]) {
-		return missing
+		return missing(ops.UserNotFound)
 	}
 	return r.done(false)
 }
@@ -171,18 +175,29 @@ func (r *request) subject(user, vhost string) bool {
 	return (!byUser || u == user) && (!byVHost || v == vhost)
 }
 
-// known refuses a user or a vhost in the path that does not exist.
-func (r *request) known() error {
+// missingOwner returns the code for a user or a vhost in the path that does not exist, or "".
+func (r *request) missingOwner() ops.Code {
 	if u, ok := r.vars["user"]; ok {
 		if _, ok := r.s.opt.Broker.Users().User(u); !ok {
-			return missing
+			return ops.UserNotFound
 		}
 	}
 	if v, ok := r.vars["vhost"]; ok && !r.s.opt.Broker.HasVHost(v) {
-		return missing
+		return ops.VHostNotFound
+	}
+	return ""
+}
+
+// known refuses such a user or vhost.
+func (r *request) known() error {
+	if code := r.missingOwner(); code != "" {
+		return missing(code)
 	}
 	return nil
 }
+
+// missingUnder is missing for an object whose user or vhost may be missing too.
+func (r *request) missingUnder(code ops.Code) error { return missing(cmp.Or(r.missingOwner(), code)) }
 
 func listPermissions(r *request) error {
 	if err := r.known(); err != nil {
@@ -202,21 +217,21 @@ func getPermission(r *request) error {
 	for _, p := range r.permissions(r.subject) {
 		return r.ok(p)
 	}
-	return missing
+	return r.missingUnder(ops.PermissionNotFound)
 }
 
 func getTopicPermission(r *request) error {
 	items := r.topicPermissions(r.subject)
 	if len(items) == 0 {
-		return missing
+		return r.missingUnder(ops.TopicPermissionNotFound)
 	}
 	return plain(r, items)
 }
 
 // bothKnown is known for a PUT, which answers 400.
 func (r *request) bothKnown() error {
-	if r.known() != nil {
-		return badRequest("vhost_or_user_not_found")
+	if code := r.missingOwner(); code != "" {
+		return badRequest("vhost_or_user_not_found").as(code)
 	}
 	return nil
 }
@@ -227,7 +242,7 @@ func badPattern(err error) error {
 		return badRequest([]any{"invalid_regexp", p.Pattern, []any{p.Err.Error(), 0}})
 	}
 	if errors.Is(err, auth.ErrNoUser) {
-		return badRequest("vhost_or_user_not_found")
+		return badRequest("vhost_or_user_not_found").as(ops.UserNotFound)
 	}
 	return err
 }
@@ -254,7 +269,7 @@ func putPermission(r *request, input input[ops.PermissionChange]) error {
 
 func deletePermission(r *request) error {
 	if !r.s.opt.Broker.Users().ClearPermissions(r.vars["user"], r.vars["vhost"]) {
-		return missing
+		return r.missingUnder(ops.PermissionNotFound)
 	}
 	r.s.opt.Broker.UsersChanged(r.vars["user"])
 	return r.done(false)
@@ -273,7 +288,7 @@ func putTopicPermission(r *request, input input[ops.TopicPermissionChange]) erro
 		return err
 	}
 	if _, ok := r.s.opt.Broker.Exchange(p.VHost, p.Exchange); !ok {
-		return badRequest([]string{"no_such_exchange", p.Exchange})
+		return badRequest([]string{"no_such_exchange", p.Exchange}).as(ops.ExchangeNotFound)
 	}
 	had := len(r.topicPermissions(r.subject)) > 0 // of any exchange: they are one object
 	if _, err := r.s.opt.Broker.Users().SetTopicPermission(p); err != nil {
@@ -286,7 +301,7 @@ func putTopicPermission(r *request, input input[ops.TopicPermissionChange]) erro
 
 func deleteTopicPermission(r *request) error {
 	if len(r.topicPermissions(r.subject)) == 0 {
-		return missing
+		return r.missingUnder(ops.TopicPermissionNotFound)
 	}
 	var exchanges []string
 	if x, ok := r.vars["exchange"]; ok {
@@ -347,14 +362,14 @@ func limitFrom(r *request, input input[ops.Limit], known []string, kind string) 
 
 func putUserLimit(r *request, input input[ops.Limit]) error {
 	if r.known() != nil {
-		return badRequest([]string{"no_such_user", r.vars["user"]})
+		return badRequest([]string{"no_such_user", r.vars["user"]}).as(ops.UserNotFound)
 	}
 	n, err := limitFrom(r, input, userLimits, "user-limits")
 	if err != nil {
 		return err
 	}
 	if err := r.s.opt.Broker.Users().SetLimit(r.vars["user"], r.vars["limit"], n); err != nil {
-		return badRequest([]string{"no_such_user", r.vars["user"]})
+		return badRequest([]string{"no_such_user", r.vars["user"]}).as(ops.UserNotFound)
 	}
 	r.s.opt.Broker.UsersChanged(r.vars["user"])
 	return r.done(false)
@@ -366,7 +381,7 @@ func deleteUserLimit(r *request) error {
 		limits = nil
 	}
 	if err := r.s.opt.Broker.Users().ClearLimits(r.vars["user"], limits...); err != nil {
-		return missing
+		return missing(ops.UserNotFound)
 	}
 	r.s.opt.Broker.UsersChanged(r.vars["user"])
 	return r.done(false)

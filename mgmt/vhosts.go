@@ -121,16 +121,16 @@ func deleteVHost(r *request) error {
 	case e == nil:
 		return r.done(false)
 	case e.Kind == broker.NotFound:
-		return missing
+		return missing(ops.VHostNotFound)
 	}
-	return failed(412, "precondition_failed", e.Text).because(e.Text)
+	return failed(ops.VHostProtected, 412, "precondition_failed", e.Text).because(e.Text)
 }
 
 // protectVHost has deletions of a vhost refused, or not any more.
 func protectVHost(protected bool) handler {
 	return func(r *request) error {
 		if e := r.s.opt.Broker.ChangeVHostMeta(r.vars["vhost"], func(m *broker.VHostMeta) { m.Protected = protected }); e != nil {
-			return missing
+			return missing(ops.VHostNotFound)
 		}
 		return r.done(false)
 	}
@@ -139,9 +139,9 @@ func protectVHost(protected bool) handler {
 func startVHost(r *request) error {
 	switch {
 	case !r.s.isMember(r.vars["node"]):
-		return badRequestf("Request to node %s failed with nodedown", r.vars["node"])
+		return badRequestf("Request to node %s failed with nodedown", r.vars["node"]).as(ops.NodeNotFound)
 	case r.known() != nil:
-		return badRequestf("Request to node %s failed with {no_such_vhost,<<\"%s\">>}", r.vars["node"], r.vars["vhost"])
+		return badRequestf("Request to node %s failed with {no_such_vhost,<<\"%s\">>}", r.vars["node"], r.vars["vhost"]).as(ops.VHostNotFound)
 	}
 	return r.done(false)
 }
@@ -165,7 +165,7 @@ func putVHostLimit(r *request, input input[ops.Limit]) error {
 	}
 	n, err := limitFrom(r, input, vhostLimitNames, "limits")
 	if f, ok := err.(*failure); ok {
-		return badRequestf("Validation failed\n\n%s\n", f.reason)
+		return badRequestf("Validation failed\n\n%s\n", f.reason).as(f.code)
 	}
 	if err != nil {
 		return err
@@ -179,7 +179,7 @@ func putVHostLimit(r *request, input input[ops.Limit]) error {
 
 func deleteVHostLimit(r *request) error {
 	if e := r.s.opt.Broker.SetVHostLimit(r.vars["vhost"], r.vars["limit"], -1); e != nil {
-		return missing
+		return missing(ops.VHostNotFound)
 	}
 	return r.done(false)
 }
