@@ -9,6 +9,7 @@ import (
 func operations() []operation {
 	return withPreviews([]operation{
 		bind(&ops.GetIndex, index),
+		bind(&ops.GetDescription, getDescription),
 		bindInput(&ops.GetOverview, overview),
 		bind(&ops.GetCurrentUser, whoami),
 		bind(&ops.GetVersion, version),

@@ -3,6 +3,7 @@ package mgmt
 import (
 	"time"
 
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
 )
 
@@ -42,3 +43,28 @@ func AllEndpoints() []Endpoint {
 
 // Serving are the connections whose requests are under way.
 func (s *Server) Serving() int { return s.http.Usage().Serving }
+
+// Description is the file that the broker serves.
+var Description = description
+
+// Rows lists all operations.
+func Rows() (rows []ops.Row) {
+	for _, op := range operations() {
+		rows = append(rows, op.Row)
+	}
+	return rows
+}
+
+var testRouter = newRouter(operations())
+
+// TemplateOf returns the path of the endpoint that serves a URL's path, or "".
+func TemplateOf(path string) string {
+	segments, _ := splitPath(path)
+	if len(segments) == 0 || segments[0] != "api" {
+		return ""
+	}
+	if e, _ := testRouter.find(segments[1:]); e != nil {
+		return e.path
+	}
+	return ""
+}

@@ -32,6 +32,7 @@ func FuzzPath(f *testing.F) {
 var publicPaths = []string{
 	"/index.html", "/auth", "/login", "/version", "/health/checks/is-in-service", "/health/checks/below-node-connection-limit", "/health/checks/ready-to-serve-clients",
 	"/health/checks/reached-target-cluster-size",
+	"/openapi.json", // RabbitMQ lacks it; it is the same for all brokers of a release
 }
 
 // TestRoutes: every path leads to its own endpoint, and none is public by mistake.

@@ -127,7 +127,11 @@ func (c *client) do(method, path string, body any, header ...string) answer {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return answer{res.StatusCode, res.Header, string(p)}
+	a := answer{res.StatusCode, res.Header, string(p)}
+	if err := described().check(method, path, a); err != nil {
+		c.t.Errorf("%s %s differs from openapi.json: %v", method, path, err)
+	}
+	return a
 }
 
 // want is do with a status that must come.

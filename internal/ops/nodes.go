@@ -10,6 +10,10 @@ var (
 		ID: "getIndex", Route: "GET /index.html", Access: Public, Local: true, Produces: "text/plain",
 		Summary: "List the paths of the API",
 	}
+	GetDescription = Op[None, map[string]any]{
+		ID: "getDescription", Route: "GET /openapi.json", Access: Public, Added: true, Local: true,
+		Summary: "Describe the API in OpenAPI 3.1", Manual: "../docs/http-api.md#openapi",
+	}
 	GetOverview = Op[OverviewQuery, api.Overview]{
 		ID: "getOverview", Route: "GET /overview", Access: Member, Takes: Columns | Rates,
 		Summary: "Show totals, rates and listeners",

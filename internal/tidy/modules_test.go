@@ -19,6 +19,7 @@ const kubetypes = "test/packaging/testdata/kubetypes"
 var testLibraries = []string{
 	"go.uber.org/goleak",
 	"pgregory.net/rapid",
+	"github.com/santhosh-tekuri/jsonschema/v6",
 	"github.com/go-asn1-ber/asn1-ber", // also in the product, through its LDAP client
 }
 
