@@ -74,7 +74,7 @@ func putVHost(r *request, input input[ops.VHostChange]) error {
 	if err := shortName("vhost", name); err != nil {
 		return err
 	}
-	m := broker.VHostMeta{Description: in.Description, DefaultQueueType: in.DefaultQueueType}
+	m := broker.VHostMeta{Description: in.Description, DefaultQueueType: cmp.Or(in.DefaultQueueType, in.OldQueueType)}
 	m.Tags, err = definitions.ParseTags(in.Tags.Value)
 	if err != nil {
 		return err
@@ -90,7 +90,8 @@ func putVHost(r *request, input input[ops.VHostChange]) error {
 		return refusal(e)
 	}
 	if e := r.s.opt.Broker.ChangeVHostMeta(name, func(old *broker.VHostMeta) {
-		m.Protected = old.Protected
+		// RabbitMQ ignores the key, so its clients can send false without meaning to remove a protection.
+		m.Protected = old.Protected || in.Protected
 		m.Tracing = old.Tracing
 		if in.Tracing != nil {
 			m.Tracing = *in.Tracing

@@ -33,3 +33,23 @@ func TestVHostChangesMeet(t *testing.T) {
 		}
 	}
 }
+
+func TestPutProtectsVHost(t *testing.T) {
+	c := start(t)
+	c.want(400, "PUT", "/vhosts/p", object{"protected_from_deletion": "yes"})
+	c.want(201, "PUT", "/vhosts/p", object{"protected_from_deletion": true})
+	for _, body := range []object{{}, {"protected_from_deletion": false}, {"protected_from_deletion": nil}} {
+		c.want(204, "PUT", "/vhosts/p", body)
+		c.want(412, "DELETE", "/vhosts/p", nil)
+	}
+	c.want(204, "DELETE", "/vhosts/p/deletion/protection", nil)
+	c.want(204, "DELETE", "/vhosts/p", nil)
+}
+
+func TestOlderNameOfDefaultQueueType(t *testing.T) {
+	c := start(t)
+	c.want(201, "PUT", "/vhosts/v", object{"defaultqueuetype": "quorum"})
+	if got := get[object](c, "/vhosts/v")["default_queue_type"]; got != "quorum" {
+		t.Errorf("the default queue type is %v", got)
+	}
+}

@@ -14,6 +14,7 @@ var (
 	PutVHost = Op[VHostChange, None]{
 		ID: "putVhost", Route: "PUT /vhosts/{vhost}", Access: Administrator, Statuses: createdOrChanged,
 		Summary: "Create or change a vhost",
+		Details: "Unlike in RabbitMQ, `\"protected_from_deletion\": true` protects the vhost. False does not remove a protection.",
 	}
 	DeleteVHost = Op[None, None]{
 		ID: "deleteVhost", Route: "DELETE /vhosts/{vhost}", Access: Administrator, Destructive: true,
@@ -54,7 +55,9 @@ type VHostChange struct {
 	Description      string        `json:"description" is:"audited"`
 	Tags             Raw[api.Tags] `json:"tags" is:"audited"`
 	DefaultQueueType string        `json:"default_queue_type" is:"audited" enum:"classic,quorum,stream"`
+	OldQueueType     string        `json:"defaultqueuetype" is:"audited" doc:"RabbitMQ's older name of default_queue_type"`
 	Tracing          *bool         `json:"tracing" is:"audited" doc:"Unchanged by default"`
+	Protected        bool          `json:"protected_from_deletion" is:"nullable audited" doc:"True protects the vhost. False does not remove a protection."`
 }
 
 // LimitsOfVHost are the limits of one vhost.
