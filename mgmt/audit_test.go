@@ -7,7 +7,9 @@ import (
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/server"
 )
@@ -96,6 +98,21 @@ func TestChangesOfUsersRaiseEvents(t *testing.T) {
 		a := c.do(method, path, r.body)
 		if got := raised(); got != r.want {
 			t.Errorf("%s: %d %s raised %q, want %q", r.route, a.status, a.body, got, r.want)
+		}
+	}
+}
+
+func TestKafkaCredentialsRaiseEvents(t *testing.T) {
+	c := startKafkaGroups(t, server.Options{EventExchange: true})
+	raised := userEvents(t, c)
+	upsert := &kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{
+		Name: "bob", Mechanism: 1, Iterations: 4096, Salt: []byte("salt"), SaltedPassword: make([]byte, 32),
+	}}}
+	for _, want := range []string{"user.created bob", "user.updated bob"} {
+		response := kafkatest.Call[*kmsg.AlterUserSCRAMCredentialsResponse](c.dialKafka(), upsert)
+		c.wantKafkaCode(response.Results[0].ErrorCode, 0)
+		if got := raised(); got != want {
+			t.Errorf("raised %q, want %q", got, want)
 		}
 	}
 }

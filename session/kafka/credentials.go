@@ -9,6 +9,7 @@ import (
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/internal/acl"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
+	"github.com/firemq/firemq/internal/userevent"
 )
 
 // scramMechanisms has the mechanisms by their numbers in requests. 0 is none.
@@ -149,12 +150,14 @@ func (s *Session) alterCredentials(r *kmsg.AlterUserSCRAMCredentialsRequest) {
 			if c.failure == nil && byACL && s.hasRightsOutsideKafka(c.user) {
 				c.failure = errOtherProtocols
 			}
+			_, existed := s.b.Users().User(c.user)
 			if c.failure == nil {
 				c.failure = s.applyCredentials(c)
 			}
 			if c.failure == nil {
 				changed = append(changed, c.user)
 				s.b.Audit(actor, remote, action, "target_user", c.user, "mechanisms", c.mechanisms)
+				userevent.Event{Key: userevent.Put(!existed), User: c.user}.Raise(s.b, actor)
 			}
 			altered := kmsg.AlterUserSCRAMCredentialsResponseResult{User: c.user}
 			altered.ErrorCode, altered.ErrorMessage = explain(c.failure, i)
