@@ -76,6 +76,9 @@ func TestChangesOfUsersRaiseEvents(t *testing.T) {
 	c := startWith(t, server.Options{AMQP: "127.0.0.1:0", HTTP: "127.0.0.1:0", Ephemeral: true, EventExchange: true})
 	raised := userEvents(t, c)
 	const grant = `{"configure":"","write":"","read":""}`
+	const definitions = `{"users":[{"name":"al","password":"x","tags":""}],
+		"permissions":[{"user":"al","vhost":"v","configure":"","write":"","read":""}],
+		"topic_permissions":[{"user":"al","vhost":"v","exchange":"amq.topic","write":"","read":""}]}`
 	const topic = `{"exchange":"amq.topic","write":"","read":""}`
 	for _, r := range []struct{ route, body, want string }{
 		{"PUT /vhosts/v", "", "permission.created guest v"},
@@ -93,6 +96,10 @@ func TestChangesOfUsersRaiseEvents(t *testing.T) {
 		{"DELETE /permissions/v/bob", "", "permission.deleted bob v"},
 		{"DELETE /users/bob", "", "user.deleted bob"},
 		{"DELETE /users/bob", "", ""},
+		{"POST /check-definitions", definitions, ""},
+		{"POST /preview/definitions", definitions, ""},
+		{"POST /definitions", definitions, "user.created al permission.created al v topic.permission.created al v amq.topic"},
+		{"POST /users/bulk-delete", `{"users":["bob","al"]}`, "user.deleted al"},
 	} {
 		method, path, _ := strings.Cut(r.route, " ")
 		a := c.do(method, path, r.body)

@@ -40,7 +40,7 @@ func (r *request) importInto(input input[ops.Import], vhost string) error {
 		return &failure{code: ops.UnsupportedMediaType, status: 415}
 	}
 	// A dry run has its own path because an older broker would ignore a parameter and import.
-	o := definitions.ImportOptions{VHost: vhost, DryRun: strings.HasPrefix(r.path, "/check-definitions"), Review: r.review}
+	o := definitions.ImportOptions{VHost: vhost, DryRun: strings.HasPrefix(r.path, "/check-definitions"), Review: r.review, User: r.user.Name}
 	in, err := input.decode()
 	if err != nil {
 		return err

@@ -142,7 +142,10 @@ func deleteUsers(r *request, input input[ops.UserNames]) error {
 		return err
 	}
 	for _, name := range in.Users {
-		r.s.opt.Broker.DeleteUser(name) // a missing user is no error
+		existed := r.s.opt.Broker.DeleteUser(name) // a missing user is no error
+		if existed {
+			r.furtherEvents = append(r.furtherEvents, userevent.Event{Key: userevent.Deleted, User: name})
+		}
 	}
 	return r.done(false)
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/userevent"
 )
 
 func (m *importer) planPolicies() *broker.PolicyUpdate {
@@ -55,23 +56,7 @@ func (m *importer) apply(policies *broker.PolicyUpdate, r *broker.Review) error 
 		return err
 	}
 	m.deriveSCRAM()
-	users := m.b.Users()
-	var changed []string
-	for _, u := range m.newUsers {
-		_, err := users.PutUser(u)
-		note(err)
-		changed = append(changed, u.Name)
-	}
-	for _, p := range m.permissions {
-		note(users.ImportPermissions(p))
-		changed = append(changed, p.User)
-	}
-	for _, p := range m.topics {
-		_, err := users.SetTopicPermission(p)
-		note(err)
-		changed = append(changed, p.User)
-	}
-	m.b.UsersChanged(changed...)
+	note(m.applyUsers())
 	for _, g := range m.globals {
 		m.b.SetGlobal(g.Name, g.Value)
 	}
@@ -86,6 +71,34 @@ func (m *importer) apply(policies *broker.PolicyUpdate, r *broker.Review) error 
 	for _, p := range m.links { // last, or they would declare their queues without arguments
 		note(m.b.PutParameter(p))
 	}
+	return errors.Join(errs...)
+}
+
+func (m *importer) applyUsers() error {
+	var errs []error
+	var changed []string
+	record := func(err error, e userevent.Event) {
+		changed = append(changed, e.User)
+		if err != nil {
+			errs = append(errs, err)
+			return
+		}
+		e.Raise(m.b, m.actor)
+	}
+	users := m.b.Users()
+	for _, u := range m.newUsers {
+		created, err := users.PutUser(u)
+		record(err, userevent.Event{Key: userevent.Put(created), User: u.Name})
+	}
+	for _, p := range m.permissions {
+		err := users.ImportPermissions(p)
+		record(err, userevent.Event{Key: userevent.PermissionCreated, User: p.User, VHost: p.VHost})
+	}
+	for _, p := range m.topics {
+		_, err := users.SetTopicPermission(p)
+		record(err, userevent.Event{Key: userevent.TopicPermissionCreated, User: p.User, VHost: p.VHost, Exchange: p.Exchange})
+	}
+	m.b.UsersChanged(changed...)
 	return errors.Join(errs...)
 }
 

@@ -26,6 +26,7 @@ type ImportOptions struct {
 	VHost  string // the vhost that receives every object; "": each object names its own
 	DryRun bool   // validate and report, but change nothing
 	Strict bool   // treat warnings as errors
+	User   string // who imports, for the events about users and permissions
 	// Review receives the effects of the document's policies on existing queues. It may be nil.
 	Review *broker.Review
 }
@@ -38,7 +39,7 @@ func Import(b *broker.Broker, document []byte, o ImportOptions) (api.ImportRepor
 	if err != nil {
 		return api.ImportReport{}, SyntaxError{err}
 	}
-	m := &importer{b: b, only: o.VHost, vhosts: map[string]bool{}, users: map[string]bool{}, passwords: map[int]string{}}
+	m := &importer{b: b, actor: o.User, only: o.VHost, vhosts: map[string]bool{}, users: map[string]bool{}, passwords: map[int]string{}}
 	for _, v := range b.VHosts() {
 		m.vhosts[v] = true
 	}
@@ -96,6 +97,7 @@ type newVHost []func(v *broker.VHostMeta)
 // importer is one import: what it has read and will make.
 type importer struct {
 	b        *broker.Broker
+	actor    string          // ImportOptions.User
 	only     string          // the vhost that everything goes to; "": each object names its own
 	vhosts   map[string]bool // that exist or are made
 	users    map[string]bool
