@@ -3,12 +3,14 @@ package mgmt
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/valyala/fasthttp"
 
 	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/internal/points"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -23,6 +25,11 @@ type Bucket interface {
 	// TakeOver returns when this broker is the writer and has written a point. The take-over
 	// continues if ctx ends.
 	TakeOver(ctx context.Context) error
+}
+
+// checkedBucket is a Bucket that can refuse a take-over with points.ErrRefused.
+type checkedBucket interface {
+	TakeOverWith(ctx context.Context, overrides points.Overrides) error
 }
 
 func (s *Server) bucketStatus() api.BucketStatus {
@@ -63,7 +70,12 @@ func takeOverBucket(r *request, input input[ops.BucketTakeOver]) error {
 	if err != nil {
 		return err
 	}
-	return r.awaitBucket("take-over", in.Timeout, Bucket.TakeOver)
+	return r.awaitBucket("take-over", in.Timeout, func(b Bucket, ctx context.Context) error {
+		if checked, ok := b.(checkedBucket); ok {
+			return checked.TakeOverWith(ctx, points.Overrides{Force: in.Force, DiscardOffloaded: in.DiscardOffloaded})
+		}
+		return b.TakeOver(ctx)
+	})
 }
 
 func (r *request) noBucket() error {
@@ -78,6 +90,9 @@ func (r *request) awaitBucket(name string, seconds int, operation func(Bucket, c
 	err := operation(r.s.opt.Bucket, ctx)
 	if err == nil {
 		return getBucket(r)
+	}
+	if errors.Is(err, points.ErrRefused) {
+		return failed(ops.TakeOverRefused, fasthttp.StatusConflict, "take_over_refused", err.Error())
 	}
 	// Other requests are audited only on success, but this one can still take effect.
 	r.auditDetails = append(r.auditDetails, "completed", false)

@@ -77,9 +77,11 @@ type BucketWait struct {
 	Timeout int `query:"timeout" default:"30" range:"1,86400" doc:"Seconds to wait for the upload"`
 }
 
-// BucketTakeOver has the options of a take-over.
+// BucketTakeOver has the options of a take-over. Its default timeout includes the wait for another broker.
 type BucketTakeOver struct {
-	BucketWait
+	Timeout          int  `query:"timeout" default:"120" range:"1,86400" doc:"Seconds to wait for the checks and the upload"`
+	Force            bool `query:"force" is:"audited" doc:"Skip the check that no other broker is running"`
+	DiscardOffloaded bool `query:"discard_offloaded" is:"audited" doc:"Continue even if offloaded messages are lost"`
 }
 
 // Acknowledged counts losses.

@@ -44,6 +44,7 @@ var (
 	GroupNotEmpty        = code("group_not_empty", "The Kafka group has members.")
 	MoveRunning          = code("move_running", "Another pass is moving messages into the queue.")
 	NotWriter            = code("not_writer", "Another broker writes to the bucket.")
+	TakeOverRefused      = code("take_over_refused", "Another broker is running, or offloaded messages would be lost.")
 	BucketFailed         = code("bucket_error", "A request to the bucket has failed.")
 	StillRunning         = code("still_running", "The timeout has passed, and the upload continues.")
 	SSOFailed            = code("sso_failed", "A request to the identity provider has failed.")
