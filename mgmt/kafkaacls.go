@@ -55,6 +55,7 @@ func (r *request) kafkaACLs(vhost string, op acl.Operation) (*broker.ACLs, error
 func createKafkaACLs(r *request, input input[ops.ACLChange]) error {
 	return r.changeKafkaACLs(input, "acl.create", (*broker.ACLs).Create)
 }
+
 func deleteKafkaACLs(r *request, input input[ops.ACLChange]) error {
 	return r.changeKafkaACLs(input, "acl.delete", (*broker.ACLs).Delete)
 }

@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/internal/queuekey"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
 // keySchemas has the objects whose keys are queue arguments or policy keys. Only requests use them.
 var keySchemas = map[reflect.Type]object{
-	reflect.TypeFor[ops.QueueArguments]():   openObject(),
-	reflect.TypeFor[ops.PolicyDefinition](): openObject(),
+	reflect.TypeFor[ops.QueueArguments]():   queuekey.ArgumentsSchema(),
+	reflect.TypeFor[ops.PolicyDefinition](): queuekey.DefinitionSchema(false),
 }
 
 // unions has the JSON types of the fields that Go declares as any.
