@@ -22,11 +22,11 @@ WORKSPACE = GOWORK=$(CURDIR)/$(GO_WORK)
 .PHONY: build test test-system test-load stress test-stress test-list test-binary clean help
 .DELETE_ON_ERROR:
 
-## Build: The static binary ./firemq
+## Start: Build the static binary ./firemq
 build:
 	go build -o firemq ./cmd/firemq
 
-## Check: Deterministic package tests, and a few tests of a broker process
+## Start: Run the package tests, and a few tests of a broker process
 test: test-binary
 	$(SUITE) test
 

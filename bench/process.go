@@ -1,6 +1,10 @@
 package bench
 
-import "time"
+import (
+	"time"
+
+	"github.com/firemq/firemq/internal/procstat"
+)
 
 // ProcessUsage is the resource use of a process and all its descendants.
 type ProcessUsage struct {
@@ -11,7 +15,7 @@ type ProcessUsage struct {
 
 // ReadProcessUsage measures a process tree. It works only on Linux.
 func ReadProcessUsage(pid int) (ProcessUsage, error) {
-	pids, err := descendants(pid)
+	pids, err := procstat.Descendants(pid)
 	if err != nil {
 		return ProcessUsage{}, err
 	}
@@ -19,10 +23,10 @@ func ReadProcessUsage(pid int) (ProcessUsage, error) {
 }
 
 // Descendants returns pid and all processes below it. It takes milliseconds.
-func Descendants(pid int) ([]int, error) { return descendants(pid) }
+func Descendants(pid int) ([]int, error) { return procstat.Descendants(pid) }
 
 // ReadProcesses is ReadProcessUsage for a result of Descendants. It takes microseconds.
 func ReadProcesses(pids []int) (ProcessUsage, error) {
-	u, err := usageOfAll(pids)
-	return ProcessUsage{CPU: u.cpu, RSS: u.rss, Anonymous: u.anonymous}, err
+	u, err := procstat.Read(pids...)
+	return ProcessUsage{CPU: u.CPU, RSS: u.Resident, Anonymous: u.Anonymous}, err
 }

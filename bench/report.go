@@ -6,6 +6,8 @@ import (
 	"runtime"
 	"strings"
 	"time"
+
+	"github.com/firemq/firemq/internal/procstat"
 )
 
 // Report is the result of a run. Rates and shares are over the measured time, counts over the whole run.
@@ -50,7 +52,7 @@ type Report struct {
 	Fill        *Filled `json:"fill,omitempty"` // how the backlog was made
 
 	before, after      snapshot
-	usageFrom, usageTo usage
+	usageFrom, usageTo procstat.Usage
 	usageErr           error
 	peakRSS            int64
 	live               func(Second)
@@ -136,7 +138,7 @@ type snapshot struct {
 }
 
 func (r *run) snapshot() snapshot {
-	s := snapshot{at: time.Now(), published: r.published(), received: r.received(), cpu: ownCPU()}
+	s := snapshot{at: time.Now(), published: r.published(), received: r.received(), cpu: procstat.OwnCPU()}
 	for _, p := range r.publishers {
 		s.confirmed += p.low.Load()
 	}
@@ -180,15 +182,15 @@ func (rep *Report) second(r *run, s Second) {
 }
 
 // sample reads the broker's usage, if that was asked for.
-func (rep *Report) sample(r *run) usage {
+func (rep *Report) sample(r *run) procstat.Usage {
 	if r.o.BrokerPID == 0 {
-		return usage{}
+		return procstat.Usage{}
 	}
-	u, err := usageOfAll(r.brokerPIDs)
+	u, err := procstat.Read(r.brokerPIDs...)
 	if err != nil {
 		rep.usageErr = err
 	}
-	rep.peakRSS = max(rep.peakRSS, u.rss)
+	rep.peakRSS = max(rep.peakRSS, u.Resident)
 	return u
 }
 
@@ -218,9 +220,9 @@ func (rep *Report) end(r *run) {
 }
 
 // filled keeps what the backlog took.
-func (rep *Report) filled(from, to usage, before, after snapshot) {
+func (rep *Report) filled(from, to procstat.Usage, before, after snapshot) {
 	s, n := after.at.Sub(before.at).Seconds(), float64(max(1, after.confirmed-before.confirmed))
-	rep.Fill = &Filled{Seconds: s, Rate: n / s, CPU: float64((to.cpu - from.cpu).Nanoseconds()) / 1e3 / n}
+	rep.Fill = &Filled{Seconds: s, Rate: n / s, CPU: float64((to.CPU - from.CPU).Nanoseconds()) / 1e3 / n}
 }
 
 // lateness is what a paced publisher may be late without its messages counting as unsent.
@@ -270,7 +272,7 @@ func (rep *Report) count(r *run) {
 	}
 	rep.ClientCPU = each(rep.after.cpu - rep.before.cpu)
 	if r.o.BrokerPID != 0 && rep.usageErr == nil {
-		cpu := rep.usageTo.cpu - rep.usageFrom.cpu
+		cpu := rep.usageTo.CPU - rep.usageFrom.CPU
 		rep.BrokerUsage = &Usage{CPU: cpu.Seconds(), PerDelivered: each(cpu), PerMessage: float64(cpu.Nanoseconds()) / 1e3 / through, Cores: cpu.Seconds() / d, PeakRSS: rep.peakRSS}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/procstat"
 )
 
 // run is one run's parts. The fields are set up before its goroutines start.
@@ -92,7 +93,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	}
 	r := &run{o: o, proto: proto, spoken: spoken, addr: to.Addr, base: time.Now(), latest: newHistogram()}
 	if o.BrokerPID != 0 {
-		if r.brokerPIDs, err = descendants(o.BrokerPID); err != nil {
+		if r.brokerPIDs, err = procstat.Descendants(o.BrokerPID); err != nil {
 			return nil, err
 		}
 	}

@@ -1,28 +1,24 @@
 package broker
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
 	"runtime/debug"
-	"strconv"
 	"testing"
 	"time"
 
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/internal/procstat"
 	"github.com/firemq/firemq/internal/testuser"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
 // anonymous is the process's memory without mapped files, in MiB; 0 where the system does not say.
 func anonymous() float64 {
-	status, _ := os.ReadFile("/proc/self/status")
-	_, rest, _ := bytes.Cut(status, []byte("RssAnon:"))
-	field, _, _ := bytes.Cut(bytes.TrimSpace(rest), []byte(" "))
-	kib, _ := strconv.ParseFloat(string(field), 64)
-	return kib / 1024
+	u, _ := procstat.Read(os.Getpid())
+	return float64(u.Anonymous) / (1 << 20)
 }
 
 // fill publishes n persistent messages of size bytes in turns of 200, waiting for the disk when a

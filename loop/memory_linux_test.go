@@ -3,14 +3,14 @@
 package loop
 
 import (
-	"bytes"
-	"fmt"
 	"net/netip"
 	"os"
 	"runtime/debug"
 	"syscall"
 	"testing"
 
+	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/procstat"
 	"github.com/firemq/firemq/internal/tier"
 )
 
@@ -18,15 +18,7 @@ import (
 func rss(t *testing.T) int {
 	t.Helper()
 	debug.FreeOSMemory()
-	b, err := os.ReadFile("/proc/self/statm")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var size, resident int
-	if _, err := fmt.Fscan(bytes.NewReader(b), &size, &resident); err != nil {
-		t.Fatal(err)
-	}
-	return resident * os.Getpagesize()
+	return int(must.Get(procstat.Read(os.Getpid()))(t).Resident)
 }
 
 // TestIdleConnectionsAreSmall measures 5,000 connections that have each echoed three messages.

@@ -11,7 +11,7 @@ text && /^[a-z][a-z0-9-]*:/ {
 }
 
 END {
-	count = split("Build: Check: Campaign: Benchmark:", purposes)
+	count = split("Start: Build: Check: Campaign: Benchmark:", purposes)
 	for (i = 1; i <= count; i++) {
 		printf "%s\n%s", purposes[i], targets[purposes[i]]
 	}

@@ -5,7 +5,7 @@ PLATFORMS   = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 wi
 
 .PHONY: lint lint-deps check fmt staticcheck rust-lint vet vet-platforms tidy tidy-check generated generate
 
-## Check: The linters and type checkers of every language
+## Start: Run the linters and type checkers of every language
 lint: lint-deps vet tidy-check
 	$(WORKSPACE) .ci/lint/run .cache/bin/staticcheck-$(STATICCHECK)
 
@@ -55,6 +55,6 @@ generated:
 	@sums() { git ls-files -z --cached --others --exclude-standard '*_gen.go' '*_gen_test.go' | xargs -0 -r sha256sum; }; \
 	before=$$(sums); go generate ./... && test "$$before" = "$$(sums)" || { echo "generated files were out of date: commit what changed"; exit 1; }
 
-## Build: Regenerate the generated Go files
+## Start: Regenerate the codecs, the API's description and the UI's queue keys
 generate:
 	go generate ./...

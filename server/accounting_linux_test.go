@@ -23,6 +23,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	frames "github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/fmq1"
+	"github.com/firemq/firemq/internal/procstat"
 	"github.com/firemq/firemq/internal/rawamqp"
 	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/mgmt"
@@ -94,13 +95,8 @@ func serveTest(dir string) error {
 
 // anonymousMemory is what of this process is resident and in no file, bytes.
 func anonymousMemory() (int64, error) {
-	b, err := os.ReadFile("/proc/self/statm")
-	if err != nil {
-		return 0, err
-	}
-	var size, all, mapped int64 // pages
-	_, err = fmt.Sscan(string(b), &size, &all, &mapped)
-	return (all - mapped) * int64(pageSize), err
+	u, err := procstat.Read(os.Getpid())
+	return u.Anonymous, err
 }
 
 // testBroker is a broker in a process of its own.

@@ -16,9 +16,10 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/firemq/firemq/bench"
+	"github.com/firemq/firemq/internal/harness"
 	"github.com/firemq/firemq/internal/ports"
 	"github.com/firemq/firemq/internal/procgroup"
+	"github.com/firemq/firemq/internal/procstat"
 )
 
 // port is the index of one of a node's ports.
@@ -56,7 +57,7 @@ type broker struct {
 	listeners []port // that clients can use
 	shovel    bool   // it runs the shovel of the definitions file
 	leader    int    // the node that clients connect to
-	processes []*exec.Cmd
+	processes []*harness.Process
 	pids      []int // of the processes and their descendants
 
 	cores, clientCores string // as for taskset
@@ -123,7 +124,7 @@ func (s *settings) startOn(ctx context.Context, name string, provide func(nodes 
 		err = b.createACLs(ctx)
 	}
 	for _, p := range b.processes {
-		pids, _ := bench.Descendants(p.Process.Pid)
+		pids, _ := procstat.Descendants(p.Pid())
 		b.pids = append(b.pids, pids...)
 	}
 	if err != nil {
@@ -152,7 +153,7 @@ func (b *broker) dataDir(node int) string {
 
 // leaderPIDs relies on the launchers, which start the nodes last and in order.
 func (b *broker) leaderPIDs() ([]int, error) {
-	return bench.Descendants(b.processes[len(b.processes)-b.nodes()+b.leader].Process.Pid)
+	return procstat.Descendants(b.processes[len(b.processes)-b.nodes()+b.leader].Pid())
 }
 
 func (s *settings) isFireMQ(name string) bool { return s.builds[strings.Split(name, "-")[0]] != nil }
@@ -183,11 +184,11 @@ func (b *broker) spawn(env []string, command ...string) error {
 	cmd := exec.Command("taskset", append([]string{"--cpu-list", b.cores}, command...)...)
 	cmd.Env = append([]string{"PATH=" + os.Getenv("PATH"), "LANG=C.UTF-8", "HOME=" + b.dir}, env...)
 	cmd.Stdout, cmd.Stderr = log, log
-	procgroup.Isolate(cmd)
-	if err := cmd.Start(); err != nil {
+	p, err := harness.StartGroup(cmd)
+	if err != nil {
 		return err
 	}
-	b.processes = append(b.processes, cmd)
+	b.processes = append(b.processes, p)
 	return nil
 }
 
@@ -199,7 +200,7 @@ func (b *broker) await(ctx context.Context, ready func() error) error {
 			return err
 		}
 		for _, p := range b.processes {
-			if strings.Contains(readText(fmt.Sprintf("/proc/%d/status", p.Process.Pid)), "zombie") {
+			if !p.Running() {
 				return errors.New("the broker exited")
 			}
 		}
@@ -226,10 +227,10 @@ func (b *broker) awaitPorts(ctx context.Context, list ...port) error {
 func (b *broker) endLoad() { b.topic = "" }
 
 // detachLeader hands the leader of a FireMQ cluster to the caller, and directs clients to another node.
-func (b *broker) detachLeader() *exec.Cmd {
+func (b *broker) detachLeader() *harness.Process {
 	leader := b.processes[b.leader]
 	b.processes = slices.Delete(b.processes, b.leader, b.leader+1)
-	b.pids = slices.DeleteFunc(b.pids, func(pid int) bool { return pid == leader.Process.Pid })
+	b.pids = slices.DeleteFunc(b.pids, func(pid int) bool { return pid == leader.Pid() })
 	b.leader = (b.leader + 1) % clusterSize
 	return leader
 }
@@ -241,7 +242,7 @@ func kill(p *exec.Cmd) {
 
 func (b *broker) stop() {
 	for _, p := range b.processes {
-		kill(p)
+		p.Kill()
 	}
 	if b.proxy != nil {
 		kill(b.proxy)

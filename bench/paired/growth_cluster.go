@@ -50,7 +50,7 @@ func definitionsSaved(t *trial) error {
 func failover(t *trial) (cost, error) {
 	leader := t.broker.detachLeader()
 	return t.changeLeader(func(*trial) error {
-		kill(leader)
+		leader.Kill()
 		return nil
 	})
 }

@@ -15,15 +15,20 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/firemq/firemq/bench"
+	"github.com/firemq/firemq/internal/harness"
 )
 
 // launcher starts the processes of a broker, and returns when it serves clients.
 type launcher func(ctx context.Context, s *settings, b *broker) error
 
 var peers = map[string]launcher{"rabbitmq": rabbitMQ, "mosquitto": mosquitto, "lavinmq": lavinMQ, "kafka": apacheKafka}
+
+var listenerFlags = map[port]string{
+	amqpPort: "amqp", tlsPort: "amqps", firePort: "fire", httpPort: "http",
+	mqttPort: "mqtt", stompPort: "stomp", streamPort: "stream", kafkaPort: "kafka",
+}
 
 func (s *settings) uses(p port) bool {
 	if s.growth {
@@ -54,31 +59,31 @@ func (s *settings) writeShovel(b *broker, uri string) error {
 func fireMQ(command []string) launcher {
 	return func(ctx context.Context, s *settings, b *broker) error {
 		b.listeners = []port{amqpPort, tlsPort, firePort, mqttPort, stompPort, streamPort, kafkaPort}
-		flags := map[port]string{
-			amqpPort: "--amqp", tlsPort: "--amqps", firePort: "--fire", httpPort: "--http",
-			mqttPort: "--mqtt", stompPort: "--stomp", streamPort: "--stream", kafkaPort: "--kafka",
-		}
-		var members []string
+		var members []harness.Member
 		for node := range b.nodes() {
-			members = append(members, fmt.Sprintf("%d=%s:%s", node, b.peerHost(), b.port(node, peerPort)))
+			members = append(members, harness.Member{
+				Name: strconv.Itoa(node), Listen: b.nodeAddress(node, peerPort), Dial: b.peerHost() + ":" + b.port(node, peerPort),
+			})
 		}
-		err := errors.Join(s.writeShovel(b, "amqp://"), os.WriteFile(b.path("secret"), []byte(rand.Text()+rand.Text()), 0o600))
+		cluster, err := harness.ClusterSettings(b.dir, members)
+		err = errors.Join(err, s.writeShovel(b, "amqp://"))
 		for node := range b.nodes() {
-			args := append(slices.Clone(command), "--data", b.dataDir(node), "--log-level", "warn",
-				"--fires", "off", "--tls-cert", b.path(certificateFile), "--tls-key", b.path(keyFile))
-			for p, flag := range flags {
+			f := harness.FireMQ{
+				Listeners: map[string]string{}, Data: b.dataDir(node),
+				Flags: []string{"--log-level", "warn", "--tls-cert", b.path(certificateFile), "--tls-key", b.path(keyFile)},
+			}
+			for p, flag := range listenerFlags {
 				if p < mqttPort || p == httpPort || s.uses(p) { // early releases lack the other flags
-					args = append(args, flag, b.nodeAddress(node, p))
+					f.Listeners[flag] = b.nodeAddress(node, p)
 				}
 			}
 			if b.shovel {
-				args = append(args, "--import", b.path("definitions.json"))
+				f.Flags = append(f.Flags, "--import", b.path("definitions.json"))
 			}
 			if b.cluster {
-				args = append(args, "--node-name", strconv.Itoa(node), "--cluster-listen", b.nodeAddress(node, peerPort),
-					"--cluster-peers", strings.Join(members, ","), "--cluster-secret-file", b.path("secret"))
+				f.Flags = append(f.Flags, harness.Flags(cluster[node])...)
 			}
-			err = errors.Join(err, b.spawn(nil, args...))
+			err = errors.Join(err, b.spawn(nil, slices.Concat(command, f.Args())...))
 		}
 		if err == nil {
 			err = s.startProxy(ctx, b)
@@ -123,38 +128,34 @@ func rabbitMQ(ctx context.Context, s *settings, b *broker) error {
 		return err
 	}
 	err = errors.Join(s.writeShovel(b, "amqp://"), os.WriteFile(b.path(".erlang.cookie"), []byte(rand.Text()), 0o400))
-	// A port mapper that Erlang starts itself would outlive the nodes.
-	err = errors.Join(err, b.spawn(nil, filepath.Join(root, "bin/epmd"), "-address", b.peerHost(), "-port", b.port(0, epmdPort)))
+	installed := harness.RabbitMQ{Root: root}
+	err = errors.Join(err, b.spawn(nil, installed.EPMD(), "-address", b.peerHost(), "-port", b.port(0, epmdPort)))
 	if err != nil {
 		return fmt.Errorf("%w; run make oracle-next-deps", err)
 	}
 	b.listeners = []port{amqpPort, tlsPort}
+	for _, p := range []port{mqttPort, stompPort, streamPort} {
+		if s.uses(p) {
+			b.listeners = append(b.listeners, p)
+		}
+	}
 	var env []string
 	for node := range b.nodes() {
-		config, plugins := b.rabbitConfig(s, node)
-		file := b.path(strconv.Itoa(node))
-		env = []string{
-			"PATH=" + filepath.Join(root, "bin") + ":" + os.Getenv("PATH"), "HOME=" + b.dir,
-			"RABBITMQ_NODENAME=" + b.rabbitNode(node), "RABBITMQ_DIST_PORT=" + b.port(node, peerPort),
-			"ERL_EPMD_PORT=" + b.port(0, epmdPort), "RABBITMQ_MNESIA_BASE=" + b.dataDir(node), "RABBITMQ_LOG_BASE=" + file,
-			"RABBITMQ_CONFIG_FILE=" + file + ".conf", "RABBITMQ_ENABLED_PLUGINS_FILE=" + file + ".plugins",
-			"RABBITMQ_USE_LONGNAME=" + strconv.FormatBool(b.delayed),
-			// Busy waiting would count as CPU time.
-			"RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS=+sbwt none +sbwtdcpu none +sbwtdio none",
+		env, err = b.rabbitConfig(root, node).Prepare()
+		if err != nil {
+			return err
 		}
-		err = errors.Join(err,
-			os.WriteFile(file+".conf", []byte(strings.Join(config, "\n")+"\n"), 0o644),
-			os.WriteFile(file+".plugins", []byte("["+strings.Join(plugins, ",")+"].\n"), 0o644),
-			b.spawn(env, filepath.Join(root, "lib/rabbitmq/sbin/rabbitmq-server")))
+		env = append(env, "RABBITMQ_USE_LONGNAME="+strconv.FormatBool(b.delayed))
+		if err := b.spawn(env, installed.Program("rabbitmq-server")); err != nil {
+			return err
+		}
 	}
-	if err == nil {
-		err = s.startProxy(ctx, b)
-	}
+	err = s.startProxy(ctx, b)
 	if err == nil {
 		err = b.awaitPorts(ctx, b.listeners...)
 	}
 	if err == nil && b.cluster {
-		ctl := exec.CommandContext(ctx, filepath.Join(root, "lib/rabbitmq/sbin/rabbitmqctl"), "await_online_nodes", strconv.Itoa(clusterSize))
+		ctl := exec.CommandContext(ctx, installed.Program("rabbitmqctl"), "await_online_nodes", strconv.Itoa(clusterSize))
 		ctl.Env = env
 		err = ctl.Run()
 	}
@@ -172,33 +173,27 @@ func (b *broker) rabbitNode(node int) string {
 	return fmt.Sprintf("paired%d@localhost", node)
 }
 
-func (b *broker) rabbitConfig(s *settings, node int) (lines, plugins []string) {
-	lines = []string{
-		"listeners.tcp.default = " + b.nodeAddress(node, amqpPort), "listeners.ssl.default = " + b.nodeAddress(node, tlsPort),
-		"ssl_options.certfile = " + b.path(certificateFile), "ssl_options.keyfile = " + b.path(keyFile),
-		"ssl_options.verify = verify_none", "distribution.listener.interface = 127.0.0.1",
+func (b *broker) rabbitConfig(root string, node int) harness.RabbitMQ {
+	r := harness.RabbitMQ{
+		Root: root, Dir: b.path(strconv.Itoa(node)), Data: b.dataDir(node), Home: b.dir, Name: b.rabbitNode(node),
+		Ports: map[string]string{}, DistPort: b.port(node, peerPort), EPMDPort: b.port(0, epmdPort),
+		Conf: []string{
+			"ssl_options.certfile = " + b.path(certificateFile), "ssl_options.keyfile = " + b.path(keyFile), "ssl_options.verify = verify_none",
+		},
 	}
-	for p, plugin := range map[port]string{mqttPort: "mqtt", stompPort: "stomp", streamPort: "stream"} {
-		if s.uses(p) {
-			lines = append(lines, plugin+".listeners.tcp.default = "+b.nodeAddress(node, p))
-			plugins = append(plugins, "rabbitmq_"+plugin)
-			b.listeners = append(b.listeners, p)
-		}
-	}
-	if s.uses(streamPort) {
-		lines = append(lines, "stream.advertised_host = 127.0.0.1")
+	for _, p := range b.listeners {
+		r.Ports[listenerFlags[p]] = b.port(node, p)
 	}
 	if b.shovel {
-		lines = append(lines, "load_definitions = "+b.path("definitions.json"))
-		plugins = append(plugins, "rabbitmq_shovel")
+		r.Conf = append(r.Conf, "load_definitions = "+b.path("definitions.json"))
+		r.Plugins = []string{"rabbitmq_shovel"}
 	}
 	if b.cluster {
-		lines = append(lines, "cluster_formation.peer_discovery_backend = classic_config")
 		for i := range clusterSize {
-			lines = append(lines, fmt.Sprintf("cluster_formation.classic_config.nodes.%d = %s", i+1, b.rabbitNode(i)))
+			r.Cluster = append(r.Cluster, b.rabbitNode(i))
 		}
 	}
-	return lines, plugins
+	return r
 }
 
 // mosquitto gets FireMQ's limit of messages in flight, and no persistence.

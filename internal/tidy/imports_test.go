@@ -73,7 +73,7 @@ var homes = map[string][]string{
 	"golang.org/x/text":                       {"cmd/firemq/internal/messagefile"},
 	"golang.org/x/term":                       {"cmd/firemq"},
 	"github.com/coreos/go-systemd/v22":        {"cmd/firemq"},
-	"golang.org/x/sys":                        {"bench", "cmd/firemq", "internal/admission", "internal/vfs", "loop", "server", "internal/procs"},
+	"golang.org/x/sys":                        {"bench", "cmd/firemq", "internal/admission", "internal/vfs", "loop", "server", "internal/procs", "internal/procstat"},
 	"go.opentelemetry.io/otel":                {"tracing"},
 	"go.opentelemetry.io/proto/otlp":          {"tracing"},
 	"go.etcd.io/raft/v3":                      {"internal/cluster/wal", "internal/cluster"},

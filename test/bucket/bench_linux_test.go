@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -20,6 +19,7 @@ import (
 	"github.com/firemq/firemq/internal/bucket"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/points"
+	"github.com/firemq/firemq/internal/procstat"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -144,32 +144,21 @@ func drain(b testing.TB, ch *amqp.Channel) {
 	}()
 }
 
-func procField(b testing.TB, broker *brokertest.Broker, file, after string, index int) float64 {
-	content := must.Get(os.ReadFile(fmt.Sprintf("/proc/%d/%s", broker.Pid(), file)))(b)
-	_, rest, _ := strings.Cut(string(content), after)
-	return must.Get(strconv.ParseFloat(strings.Fields(rest)[index], 64))(b)
-}
-
-// cpuTicks returns the CPU time in units of 10 ms.
-func cpuTicks(b testing.TB, broker *brokertest.Broker) float64 {
-	return procField(b, broker, "stat", ")", 11) + procField(b, broker, "stat", ")", 12)
-}
-
 // measure runs the load and removes the broker. CPU time and memory include the wait in finish.
 func measure(b *testing.B, broker *brokertest.Broker, queue string, finish func()) (f figures) {
 	drain(b, channel(b, broker))
-	must.Succeed(b, os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", broker.Pid()), []byte("5"), 0)) // resets the peak RSS
+	must.Succeed(b, procstat.ResetPeak(broker.Pid()))
 
 	gap := gapAt(*rate)
-	begin, ticksBefore := time.Now(), cpuTicks(b, broker)
+	begin, cpuBefore := time.Now(), brokertest.Usage(b, broker.Pid()).CPU
 	latencies := send(b, broker, queue, int(*duration/gap), gap)
 	f.took = time.Since(begin)
 	finish()
 	slices.Sort(latencies)
 	f.rate = float64(len(latencies)**size) / mib / f.took.Seconds()
 	f.p99 = latencies[len(latencies)*99/100].Seconds() * 1000
-	f.cpu = (cpuTicks(b, broker) - ticksBefore) / f.took.Seconds()
-	f.rss = procField(b, broker, "status", "VmHWM:", 0) / 1024
+	f.cpu = 100 * (brokertest.Usage(b, broker.Pid()).CPU - cpuBefore).Seconds() / f.took.Seconds()
+	f.rss = float64(broker.PeakResident(b)) / mib
 	broker.Kill()
 	must.Succeed(b, os.RemoveAll(broker.Options.Data))
 	return f

@@ -118,10 +118,10 @@ func (r *replayBench) compare(name string, measure func(stream string) []float64
 
 func (r *replayBench) rateOf(replay func(stream string)) func(string) []float64 {
 	return func(stream string) []float64 {
-		begin, ticks := time.Now(), cpuTicks(r, r.broker)
+		begin, cpu := time.Now(), brokertest.Usage(r, r.broker.Pid()).CPU
 		replay(stream)
 		total := float64(*historyMiB)
-		return []float64{total / time.Since(begin).Seconds(), (cpuTicks(r, r.broker) - ticks) * 10 * 1024 / total}
+		return []float64{total / time.Since(begin).Seconds(), (brokertest.Usage(r, r.broker.Pid()).CPU - cpu).Seconds() * 1000 * 1024 / total}
 	}
 }
 
@@ -209,7 +209,6 @@ func BenchmarkTieredStart(b *testing.B) {
 	arguments := amqp.Table{"x-queue-type": "stream", "x-local-retention-bytes": 0}
 	must.Get(channel(b, broker).QueueDeclare("offloaded", true, false, false, false, arguments))(b)
 	restart := func() (figures [4]float64) {
-		memory := func(field string) float64 { return procField(b, broker, "status", field, 0) / 1024 }
 		syncPoint(b, broker)
 		broker.Stop(b)
 		begin := time.Now()
@@ -217,11 +216,11 @@ func BenchmarkTieredStart(b *testing.B) {
 		defer broker.Stop(b)
 		figures[0] = time.Since(begin).Seconds() * 1000
 		time.Sleep(3 * time.Second) // the broker frees the garbage of its recovery, and writes a point
-		figures[1], figures[2] = memory("VmRSS:"), memory("VmHWM:")
+		figures[1], figures[2] = float64(brokertest.Usage(b, broker.Pid()).Resident)/mib, float64(broker.PeakResident(b))/mib
 		if s := syncPoint(b, broker); s.MissingObjects+s.Offload.LostObjects > 0 {
 			b.Fatalf("%+v", s)
 		}
-		figures[3] = memory("VmHWM:")
+		figures[3] = float64(broker.PeakResident(b)) / mib
 		return figures
 	}
 	writer := syncPoint(b, broker).Writer

@@ -2,9 +2,6 @@ package bucket_test
 
 import (
 	"fmt"
-	"os"
-	"regexp"
-	"strconv"
 	"testing"
 	"time"
 
@@ -56,7 +53,7 @@ func TestTieredThousandColdPartitions(t *testing.T) {
 	// The hot partition gets its next record whenever the consumer has the last one.
 	ch := channel(t, b)
 	must.Succeed(t, hot.publish(bounded(t), ch, 0, 1))
-	idle, before, began := peakResident(t, b), server.Stats(), time.Now()
+	idle, before, began := b.PeakResident(t), server.Stats(), time.Now()
 	consumer := kafkaClient(t, b, kgo.ConsumeTopics("cold", hot.name))
 	next := make([]int, len(cold))
 	var hotRecords, sinceHot, longestGap int // the last two count offloaded records
@@ -81,7 +78,7 @@ func TestTieredThousandColdPartitions(t *testing.T) {
 			}
 		}
 	}
-	after, growth := server.Stats(), peakResident(t, b)-idle
+	after, growth := server.Stats(), b.PeakResident(t)-idle
 	t.Logf("read %d MiB of offloaded records in %s with %d requests, and %.2f bytes downloaded per byte read", coldRecords*size>>20,
 		time.Since(began).Round(time.Second), after.Gets-before.Gets, float64(after.Downloaded-before.Downloaded)/float64(coldRecords*size))
 	t.Logf("%d hot records, each after at most %d MiB of those; memory grew by %d MiB", hotRecords, longestGap*size>>20, growth>>20)
@@ -123,10 +120,4 @@ func wantOffsetsAt(t *testing.T, b *brokertest.Broker, partitions int, timestamp
 		}
 		t.Logf("the search by time has %d partitions left after %s", len(remaining), time.Since(began).Round(time.Second))
 	}
-}
-
-// peakResident returns bytes.
-func peakResident(t *testing.T, b *brokertest.Broker) int {
-	text := must.Get(os.ReadFile(fmt.Sprintf("/proc/%d/status", b.Pid())))(t)
-	return must.Get(strconv.Atoi(string(regexp.MustCompile(`VmHWM:\s*(\d+) kB`).FindSubmatch(text)[1])))(t) << 10
 }

@@ -5,15 +5,14 @@ package cluster
 import (
 	"bufio"
 	"errors"
-	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/procstat"
 	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -82,7 +81,7 @@ func BenchmarkBackupMemory(b *testing.B) {
 		n.fill(count, 100_000)
 		n.stop()
 		c.start()
-		must.Succeed(b, os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", n.process.Pid()), []byte("5"), 0))
+		must.Succeed(b, procstat.ResetPeak(n.process.Pid()))
 		began, cmd := time.Now(), n.command(brokertest.Binary(b), "ctl", "backup", n.data+".tar", "--data", n.data)
 		must.Succeed(b, cmd.Run())
 		b.ReportMetric(float64(count)/10/time.Since(began).Seconds(), "MB/s")

@@ -18,6 +18,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 	rmq "github.com/rabbitmq/rabbitmq-amqp-go-client/pkg/rabbitmqamqp"
 
+	"github.com/firemq/firemq/internal/harness"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -154,7 +155,7 @@ func (n *node) awaitForwarded(want, early map[string]bool) {
 func startForwarder(t *testing.T, environment, args []string) {
 	var output bytes.Buffer
 	cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
-	cmd.Env, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = environment, &output, &output, brokertest.DieWithParent(syscall.SIGKILL)
+	cmd.Env, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = environment, &output, &output, harness.DieWithParent(syscall.SIGKILL)
 	must.Succeed(t, cmd.Start())
 	t.Cleanup(func() {
 		cmd.Wait()

@@ -6,9 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -21,11 +19,7 @@ import (
 var baseline = flag.String("baseline", "", "binary of an earlier release, for BenchmarkForwarding")
 
 func (n *node) residentKiB() (kib float64) {
-	content, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.process.Pid()))
-	_, value, _ := strings.Cut(string(content), "RssAnon:")
-	_, err := fmt.Sscan(value, &kib)
-	must.Succeed(n.c.t, err)
-	return kib
+	return float64(brokertest.Usage(n.c.t, n.process.Pid()).Anonymous) / 1024
 }
 
 // cpuSeconds returns the user and system time of all nodes.
@@ -37,12 +31,7 @@ func (c *cluster) cpuSeconds() (sum float64) {
 }
 
 func processSeconds(t testing.TB, pid int) float64 {
-	content, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	must.Succeed(t, err)
-	var user, system float64
-	_, err = fmt.Sscan(strings.Join(strings.Fields(string(content))[13:15], " "), &user, &system)
-	must.Succeed(t, err)
-	return (user + system) / 100
+	return brokertest.Usage(t, pid).CPU.Seconds()
 }
 
 // idleCost returns the resident KiB that an idle connection to entry adds there and on the leader.

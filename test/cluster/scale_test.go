@@ -5,9 +5,7 @@ package cluster
 import (
 	"flag"
 	"fmt"
-	"os"
 	"os/exec"
-	"strings"
 	"testing"
 	"time"
 
@@ -75,12 +73,9 @@ func BenchmarkFailover(b *testing.B) {
 }
 
 func (n *node) peakMemory() (bytes float64) {
-	content, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.process.Pid()))
-	_, value, _ := strings.Cut(string(content), "VmHWM:")
-	_, err := fmt.Sscan(value, &bytes)
-	must.Succeed(n.c.t, err)
-	n.c.t.Logf("node %s: peak resident memory %.0f MiB", n.name, bytes/1024)
-	return bytes * 1024
+	bytes = float64(n.process.PeakResident(n.c.t))
+	n.c.t.Logf("node %s: peak resident memory %.0f MiB", n.name, bytes/(1<<20))
+	return bytes
 }
 
 // BenchmarkCatchUp refills a wiped node while the leader compacts, and kills each side once.

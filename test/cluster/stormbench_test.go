@@ -18,6 +18,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/harness"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/testca"
 	"github.com/firemq/firemq/test/internal/brokertest"
@@ -200,7 +201,7 @@ func clusterStorm(b *testing.B, busyLoops int) {
 	defer stopLoops()
 	for range busyLoops {
 		loop := exec.CommandContext(loops, "sh", "-c", "while :; do :; done")
-		loop.SysProcAttr = brokertest.DieWithParent(syscall.SIGKILL)
+		loop.SysProcAttr = harness.DieWithParent(syscall.SIGKILL)
 		must.Succeed(b, loop.Start())
 		b.Cleanup(func() { loop.Wait() })
 	}

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/harness"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -88,7 +89,7 @@ func start(t *testing.T, dir, restartAfter string) (c cluster) {
 	cmd := exec.Command(brokertest.Binary(t), "cluster", "local", "--random-ports", "--data", dir,
 		"--restart-after", restartAfter, "--", "--cluster-election-timeout", brokertest.ElectionTimeout,
 		"--kafka", "0", "--http=127.0.0.1:0")
-	cmd.Stderr, cmd.SysProcAttr = os.Stderr, brokertest.DieWithParent(syscall.SIGTERM)
+	cmd.Stderr, cmd.SysProcAttr = os.Stderr, harness.DieWithParent(syscall.SIGTERM)
 	out, err := cmd.StdoutPipe()
 	if err != nil || cmd.Start() != nil {
 		t.Fatal("cannot start the cluster")

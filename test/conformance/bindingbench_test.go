@@ -2,8 +2,6 @@ package conformance
 
 import (
 	"fmt"
-	"os"
-	"regexp"
 	"slices"
 	"strconv"
 	"testing"
@@ -81,13 +79,7 @@ func checkFlatMemory(b *testing.B, program []string) {
 		if round != warmUp && round != warmUp+rounds {
 			return
 		}
-		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-		match := regexp.MustCompile(`VmRSS:\s*(\d+)`).FindSubmatch(status)
-		if match == nil {
-			b.Fatalf("cannot read the resident memory: %v", err)
-		}
-		kib, _ := strconv.Atoi(string(match[1]))
-		resident = append(resident, kib)
+		resident = append(resident, int(brokertest.Usage(b, pid).Resident>>10))
 	})
 	b.Logf("resident memory: %d KiB before and %d KiB after 1,000,000 messages", resident[0], resident[1])
 	if resident[1]-resident[0] > limitKiB {

@@ -7,7 +7,6 @@ import (
 	"net"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -81,11 +80,7 @@ func (l *meteredLink) Write(p []byte) (int, error) {
 
 // cpuMicros returns the user and system time of a process.
 func cpuMicros(b *testing.B, pid int) (total float64) {
-	_, stat, _ := strings.Cut(string(must.Get(os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid)))(b)), ") ")
-	for _, ticks := range strings.Fields(stat)[11:13] {
-		total += 10_000 * must.Get(strconv.ParseFloat(ticks, 64))(b)
-	}
-	return total
+	return float64(brokertest.Usage(b, pid).CPU.Microseconds())
 }
 
 type compressionLoad struct {

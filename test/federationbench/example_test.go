@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/firemq/firemq/internal/harness"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -22,7 +23,7 @@ func TestFederatedClustersExample(t *testing.T) {
 	defer os.RemoveAll(dir)
 	cmd := exec.Command(filepath.Join(brokertest.Root(), "examples", "federated_clusters.sh"))
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "TMPDIR=" + dir, "FIREMQ_BIN=" + brokertest.Binary(t)}
-	cmd.SysProcAttr = brokertest.DieWithParent(syscall.SIGTERM)
+	cmd.SysProcAttr = harness.DieWithParent(syscall.SIGTERM)
 	out, err := cmd.CombinedOutput()
 	if err != nil || !strings.Contains(string(out), "hello from east") {
 		t.Fatalf("%v\n%s", err, out)

@@ -5,11 +5,11 @@ package federationbench
 import (
 	"flag"
 	"fmt"
-	"os"
 	"testing"
 	"time"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
 const links = 1000
@@ -75,10 +75,5 @@ func (n *node) runningLinks(b *testing.B) (count int) {
 }
 
 func (n *node) residentMiB(b *testing.B) float64 {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", n.pid))
-	must.Succeed(b, err)
-	var size, resident int
-	_, err = fmt.Sscan(string(text), &size, &resident)
-	must.Succeed(b, err)
-	return float64(resident*os.Getpagesize()) / (1 << 20)
+	return float64(brokertest.Usage(b, n.pid).Resident) / (1 << 20)
 }

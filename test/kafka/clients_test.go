@@ -8,6 +8,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/firemq/firemq/internal/harness"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -17,7 +18,7 @@ func (s *scene) run(cmd *exec.Cmd, input string) string {
 	var stderr bytes.Buffer
 	cmd.Stdin = strings.NewReader(input)
 	cmd.Stderr = &stderr
-	cmd.SysProcAttr = brokertest.DieWithParent(syscall.SIGKILL)
+	cmd.SysProcAttr = harness.DieWithParent(syscall.SIGKILL)
 	out, err := cmd.Output()
 	if err != nil {
 		s.Fatalf("%s: %v\n%s%s", cmd, err, out, &stderr)

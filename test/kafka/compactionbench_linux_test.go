@@ -5,10 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"regexp"
 	"slices"
-	"strconv"
 	"testing"
 	"time"
 
@@ -103,9 +100,6 @@ func probe(b *testing.B, c *kgo.Client, done func() bool) float64 {
 	return latencies[len(latencies)*99/100].Seconds() * 1000
 }
 
-var residentLine = regexp.MustCompile(`VmRSS:\s*(\d+) kB`)
-
 func residentMiB(b *testing.B, pid int) float64 {
-	status := must.Get(os.ReadFile(fmt.Sprintf("/proc/%d/status", pid)))(b)
-	return must.Get(strconv.ParseFloat(string(residentLine.FindSubmatch(status)[1]), 64))(b) / 1024
+	return float64(brokertest.Usage(b, pid).Resident) / (1 << 20)
 }

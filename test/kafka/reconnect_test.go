@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/firemq/firemq/internal/harness"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -136,7 +137,7 @@ func pythonEchoCommand(s *scene) *exec.Cmd {
 // consumes.
 func runEcho(s *scene, cmd *exec.Cmd, bootstrap string, output chan<- string) func(string) {
 	cmd.Args = append(cmd.Args, bootstrap, s.name, fmt.Sprint(echoSessionMillis))
-	cmd.Stderr, cmd.SysProcAttr = s.Output(), brokertest.DieWithParent(syscall.SIGKILL)
+	cmd.Stderr, cmd.SysProcAttr = s.Output(), harness.DieWithParent(syscall.SIGKILL)
 	input, lines := must.Get(cmd.StdinPipe())(s), bufio.NewScanner(must.Get(cmd.StdoutPipe())(s))
 	must.Succeed(s, cmd.Start())
 	s.Cleanup(func() {

@@ -2,13 +2,12 @@ package mqttstomp
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/procstat"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -18,21 +17,13 @@ var payload = strings.Repeat("x", 256)
 
 // cpu returns the time that all threads of the broker have run, in µs.
 func (b *target) cpu() (total float64) {
-	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/schedstat", b.pid()))
-	for _, name := range threads {
-		var ns float64
-		text, _ := os.ReadFile(name)
-		fmt.Sscan(string(text), &ns)
-		total += ns / 1000
-	}
-	return total
+	u, _ := procstat.Read(b.pid())
+	return float64(u.CPU.Microseconds())
 }
 
 func (b *target) residentKiB() (n float64) {
-	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", b.pid()))
-	_, rest, _ := strings.Cut(string(text), "VmRSS:")
-	fmt.Sscan(rest, &n)
-	return n
+	u, _ := procstat.Read(b.pid())
+	return float64(u.Resident) / 1024
 }
 
 // BenchmarkFanout also reports the memory of the idle subscribers.

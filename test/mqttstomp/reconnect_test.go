@@ -16,6 +16,7 @@ import (
 	paho3 "github.com/eclipse/paho.mqtt.golang"
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/harness"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -199,7 +200,7 @@ func echoMosquitto(t *testing.T, b *target) []string {
 		running.Go(func() {
 			for again := true; again; again = version == "mqttv5" && t.Context().Err() == nil {
 				sub := exec.CommandContext(t.Context(), subscriber, append(common, "-i", version, "-V", version, "-t", "echo/in")...)
-				sub.Stdout, sub.SysProcAttr = lines, brokertest.DieWithParent(syscall.SIGKILL)
+				sub.Stdout, sub.SysProcAttr = lines, harness.DieWithParent(syscall.SIGKILL)
 				sub.Run()
 			}
 		})

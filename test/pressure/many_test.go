@@ -3,7 +3,6 @@
 package pressure
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"math"
@@ -385,21 +384,7 @@ func (p *pair) stop() {
 // cpu is the processor time that processes have taken, in seconds.
 func cpu(t testing.TB, pids ...int) (sum float64) {
 	t.Helper()
-	for _, pid := range pids {
-		b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-		if err != nil {
-			t.Fatal(err)
-		}
-		f := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
-		for _, ticks := range f[11:13] { // user and system, in 1/100 s
-			n, err := strconv.Atoi(ticks)
-			if err != nil {
-				t.Fatal(err)
-			}
-			sum += float64(n) / 100
-		}
-	}
-	return sum
+	return brokertest.Usage(t, pids...).CPU.Seconds()
 }
 
 // idle is how long processors had nothing to do, in seconds.

@@ -7,7 +7,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"os"
 	"strconv"
 	"strings"
 	"sync"
@@ -18,6 +17,7 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/procstat"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -203,15 +203,8 @@ func rss(pid int) int64 {
 // resident is the resident memory of a process, bytes: what is in no file, and what is, the program as well, of which
 // the kernel takes pages back as it needs them. 0: it has ended.
 func resident(pid int) (anonymous, mapped int64) {
-	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid))
-	f := strings.Fields(string(b))
-	if len(f) < 3 {
-		return 0, 0
-	}
-	all, _ := strconv.ParseInt(f[1], 10, 64)
-	mapped, _ = strconv.ParseInt(f[2], 10, 64)
-	page := int64(os.Getpagesize())
-	return (all - mapped) * page, mapped * page
+	u, _ := procstat.Read(pid)
+	return u.Anonymous, u.Resident - u.Anonymous
 }
 
 // body is a message that says who it is.

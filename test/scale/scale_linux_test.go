@@ -18,6 +18,8 @@ import (
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
 	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/internal/procstat"
 )
 
 func TestMain(m *testing.M) {
@@ -93,13 +95,8 @@ func (r *bench) memory() float64 {
 }
 
 func (r *bench) anonymousKiB() (float64, error) {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", r.broker.Pid()))
-	if err != nil {
-		return 0, err
-	}
-	_, rest, _ := strings.Cut(string(status), "RssAnon:")
-	number, _, _ := strings.Cut(rest, "kB")
-	return strconv.ParseFloat(strings.TrimSpace(number), 64)
+	u, err := procstat.Read(r.broker.Pid())
+	return float64(u.Anonymous) / 1024, err
 }
 
 // step runs f while the probe measures, and reports how long f took and how long the probe had to wait.

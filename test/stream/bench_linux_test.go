@@ -1,9 +1,6 @@
 package stream
 
 import (
-	"fmt"
-	"os"
-	"strings"
 	"testing"
 	"time"
 
@@ -12,6 +9,7 @@ import (
 	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
 const batchSize = 500
@@ -61,13 +59,7 @@ func replay(b *testing.B, env *client.Environment, stream string, count int) {
 
 // cpu returns the user and system time of a process in microseconds.
 func cpu(b *testing.B, pid int) float64 {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	must.Succeed(b, err)
-	var user, system float64
-	_, fields, _ := strings.Cut(string(text), ") ")
-	_, err = fmt.Sscan(strings.Join(strings.Fields(fields)[11:13], " "), &user, &system)
-	must.Succeed(b, err)
-	return (user + system) * 10_000
+	return float64(brokertest.Usage(b, pid).CPU.Microseconds())
 }
 
 // BenchmarkMemory reports the peak anonymous memory while 10 GB are written, and while they are
@@ -77,20 +69,8 @@ func BenchmarkMemory(b *testing.B) {
 	data := b.TempDir()
 	g := startFireMQ(b, data)
 	peak := func(unit string, run func(*client.Environment)) {
-		stop, result := make(chan bool), make(chan float64, 1)
-		go func() {
-			for highest, kib := 0.0, 0.0; ; highest = max(highest, kib) {
-				select {
-				case <-stop:
-					result <- highest / 1024
-					return
-				case <-time.After(20 * time.Millisecond):
-					status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", g.pid))
-					_, value, _ := strings.Cut(string(status), "RssAnon:")
-					fmt.Sscan(value, &kib)
-				}
-			}
-		}()
+		stop, result := make(chan struct{}), make(chan float64, 1)
+		go func() { result <- peakMemory(g.pid, stop) }()
 		env := g.connect(b)
 		run(env)
 		env.Close()

@@ -7,15 +7,14 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
-	"os"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
 	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/procstat"
 )
 
 var (
@@ -81,11 +80,8 @@ func BenchmarkBrowse(b *testing.B) {
 // peakMemory samples the anonymous resident memory of a process until stop, in MiB.
 func peakMemory(pid int, stop <-chan struct{}) (peak float64) {
 	for {
-		var kib float64
-		status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-		_, value, _ := strings.Cut(string(status), "RssAnon:")
-		fmt.Sscan(value, &kib)
-		peak = max(peak, kib/1024)
+		u, _ := procstat.Read(pid)
+		peak = max(peak, float64(u.Anonymous)/(1<<20))
 		select {
 		case <-stop:
 			return peak

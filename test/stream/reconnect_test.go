@@ -21,6 +21,7 @@ import (
 	amqp10 "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/amqp"
 	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
+	"github.com/firemq/firemq/internal/harness"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -192,7 +193,7 @@ func startEcho(t *testing.T, g *target, stream string, command []string) *echo {
 	e := newEcho(t, g, stream)
 	_, port, _ := strings.Cut(g.addr, ":")
 	cmd := exec.CommandContext(t.Context(), command[0], append(command[1:], port, stream)...)
-	cmd.Stderr, cmd.SysProcAttr = t.Output(), brokertest.DieWithParent(syscall.SIGKILL)
+	cmd.Stderr, cmd.SysProcAttr = t.Output(), harness.DieWithParent(syscall.SIGKILL)
 	output, err := cmd.StdoutPipe()
 	must.Succeed(t, err)
 	input, err := cmd.StdinPipe()

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/harness"
 	"github.com/firemq/firemq/internal/leak"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/ports"
@@ -161,7 +162,7 @@ func RunBinary(t testing.TB, binary, stdin string, env []string, args ...string)
 	cmd := exec.CommandContext(ctx, binary, args...)
 	cmd.Dir, cmd.Env = os.TempDir(), append(environ(), env...)
 	cmd.Stdin = strings.NewReader(stdin)
-	cmd.SysProcAttr = DieWithParent(syscall.SIGKILL)
+	cmd.SysProcAttr = harness.DieWithParent(syscall.SIGKILL)
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	err := cmd.Run()

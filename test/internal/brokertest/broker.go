@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/harness"
 	"github.com/firemq/firemq/internal/must"
 	fire "github.com/firemq/firemq/sdk/go"
 )
@@ -119,14 +120,14 @@ func (b *Broker) Stop(t testing.TB) {
 // Fails waits until the broker exits by itself with status 1, and fails the test if it does not.
 func (b *Broker) Fails(t testing.TB, limit time.Duration) {
 	t.Helper()
-	if !b.exitsWithin(limit) {
+	if !b.ExitsWithin(limit) {
 		b.Kill()
 		t.Errorf("firemq is still running\n%s", b.Output())
 		return
 	}
 	b.fails = true
 	if b.Wait(t) != 1 {
-		t.Errorf("firemq ended with %v\n%s", b.err, b.Output())
+		t.Errorf("firemq ended with %v\n%s", b.ExitError(), b.Output())
 	}
 }
 
@@ -157,28 +158,12 @@ func (b *Broker) command() *exec.Cmd {
 	if o.OpenFiles > 0 {
 		args = []string{"sh", "-c", fmt.Sprintf(`ulimit -n %d && exec "$0" "$@"`, o.OpenFiles), o.Binary}
 	}
-	args = slices.Concat(o.Host.Prefix, args)
+	node := harness.FireMQ{Listeners: map[string]string{}, Data: o.Data, Flags: o.Flags}
 	for _, flag := range b.listeners() {
-		address, ok := b.chosen[flag]
-		if !ok {
-			address = AnyPort
-		}
-		args = append(args, "--"+flag, address)
+		node.Listeners[flag] = cmp.Or(b.chosen[flag], AnyPort)
 	}
-	// A certificate would open these two on their usual ports, and on all interfaces.
-	if slices.ContainsFunc(o.Flags, func(f string) bool { return strings.HasPrefix(f, "--tls-cert") }) {
-		for _, flag := range []string{"amqps", "fires"} {
-			if !slices.Contains(o.Listeners, flag) {
-				args = append(args, "--"+flag, "off")
-			}
-		}
-	}
-	if o.Data == "" {
-		args = append(args, "--ephemeral")
-	} else {
-		args = append(args, "--data", o.Data)
-	}
-	cmd := exec.Command(args[0], append(args[1:], o.Flags...)...)
+	args = slices.Concat(o.Host.Prefix, args, node.Args())
+	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Dir = os.TempDir()
 	cmd.Env = append(environ(), o.Env...)
 	return cmd
@@ -195,17 +180,17 @@ func (b *Broker) start() error {
 		return err
 	}
 	cmd := b.command()
-	process, err := spawn(cmd)
+	process, err := harness.Start(cmd)
 	if err != nil {
 		return err
 	}
-	banner, err := process.awaitOutput(must.Timeout, bannerEnd.MatchString)
+	banner, err := process.AwaitOutput(must.Timeout, bannerEnd.MatchString)
 	if err != nil {
 		process.Kill()
 		return fmt.Errorf("%s is not ready: %w", cmd, err)
 	}
 	restarted := b.Process != nil
-	b.Process, b.Banner, b.fails = process, banner, false
+	b.Process, b.Banner, b.fails = &Process{process}, banner, false
 	if restarted && b.Options.KeepPorts {
 		return nil // other goroutines may be reading the URLs
 	}
@@ -221,9 +206,9 @@ func (b *Broker) stop() error {
 		return b.checkExit()
 	}
 	b.Signal(syscall.SIGTERM)
-	if !b.exitsWithin(stopTimeout) {
+	if !b.ExitsWithin(stopTimeout) {
 		b.Signal(syscall.SIGQUIT) // prints its goroutines
-		<-b.exited
+		<-b.Exited()
 		return fmt.Errorf("firemq did not stop in %s after SIGTERM\n%s", stopTimeout, b.Output())
 	}
 	return b.checkExit()
@@ -235,9 +220,9 @@ func (b *Broker) checkExit() error {
 		return nil
 	}
 	log := strings.TrimSpace(b.Output())
-	if b.err != nil && !b.fails && !killed(b.err) {
+	if b.ExitError() != nil && !b.fails && !killed(b.ExitError()) {
 		// The last line has the cause. It comes first, because CI systems cut long output.
-		return fmt.Errorf("firemq ended with %w: %s\n%s", b.err, log[strings.LastIndexByte(log, '\n')+1:], log)
+		return fmt.Errorf("firemq ended with %w: %s\n%s", b.ExitError(), log[strings.LastIndexByte(log, '\n')+1:], log)
 	}
 	return CheckLog(log)
 }

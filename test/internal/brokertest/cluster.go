@@ -1,15 +1,12 @@
 package brokertest
 
 import (
-	"crypto/rand"
 	"maps"
-	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/firemq/firemq/internal/cluster/status"
+	"github.com/firemq/firemq/internal/harness"
 	"github.com/firemq/firemq/internal/must"
 )
 
@@ -21,20 +18,14 @@ const ElectionTimeout = "3s"
 // named a, b and c.
 func ClusterSettings(t testing.TB) []map[string]string {
 	t.Helper()
-	secret := filepath.Join(t.TempDir(), "secret")
-	must.Succeed(t, os.WriteFile(secret, []byte(rand.Text()+rand.Text()), 0o600))
-	var nodes []map[string]string
-	var peers []string
+	var members []harness.Member
 	for _, name := range []string{"a", "b", "c"} {
 		address := FreeAddress(t)
-		peers = append(peers, name+"="+address)
-		nodes = append(nodes, map[string]string{
-			"node-name": name, "cluster-listen": address,
-			"cluster-secret-file": secret, "cluster-election-timeout": ElectionTimeout,
-		})
+		members = append(members, harness.Member{Name: name, Listen: address, Dial: address})
 	}
+	nodes := must.Get(harness.ClusterSettings(t.TempDir(), members))(t)
 	for _, node := range nodes {
-		node["cluster-peers"] = strings.Join(peers, ",")
+		node["cluster-election-timeout"] = ElectionTimeout
 	}
 	return nodes
 }

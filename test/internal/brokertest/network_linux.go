@@ -12,6 +12,7 @@ import (
 
 	"testing"
 
+	"github.com/firemq/firemq/internal/harness"
 	"github.com/firemq/firemq/internal/must"
 )
 
@@ -42,9 +43,9 @@ func Isolate(t *testing.T) bool {
 	cmd.Env = append(os.Environ(), isolatedVariable+"=1", "FIREMQ_BIN="+Binary(t))
 	cmd.Stdout = io.MultiWriter(t.Output(), &output)
 	cmd.Stderr = cmd.Stdout
-	process := must.Get(spawn(cmd))(t)
-	<-process.exited
-	must.Succeed(t, process.err)
+	process := must.Get(harness.Start(cmd))(t)
+	<-process.Exited()
+	must.Succeed(t, process.ExitError())
 	if bytes.Contains(output.Bytes(), []byte("--- SKIP")) {
 		t.SkipNow()
 	}

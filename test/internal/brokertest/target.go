@@ -96,7 +96,7 @@ func (g *Target) Alarm(on bool) error {
 	if err := g.broker.Signal(syscall.SIGHUP); err != nil {
 		return err
 	}
-	_, err := g.broker.awaitOutput(must.Timeout, func(log string) bool { return alarmed(log) == on })
+	_, err := g.broker.AwaitOutput(must.Timeout, func(log string) bool { return alarmed(log) == on })
 	return err
 }
 

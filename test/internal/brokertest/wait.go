@@ -13,7 +13,7 @@ import (
 func (p *Process) AwaitLog(t testing.TB, pattern string) []string {
 	t.Helper()
 	expression := regexp.MustCompile(pattern)
-	output, err := p.awaitOutput(must.Timeout, expression.MatchString)
+	output, err := p.AwaitOutput(must.Timeout, expression.MatchString)
 	if err != nil {
 		t.Fatalf("wait for the log line %q: %v", pattern, err)
 	}

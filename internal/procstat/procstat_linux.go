@@ -1,4 +1,4 @@
-package bench
+package procstat
 
 import (
 	"bytes"
@@ -13,16 +13,8 @@ import (
 // Ticks a second of the times in /proc/PID/stat: USER_HZ, which is 100 on every Linux that Go runs on.
 const userHZ = 100
 
-// usage is what a process and everything it started have used.
-type usage struct {
-	cpu time.Duration // user and system, children that have ended included
-	rss int64         // resident bytes now
-
-	anonymous int64 // bytes of rss
-}
-
-// ownCPU is the CPU time of this process so far.
-func ownCPU() time.Duration {
+// OwnCPU is the CPU time of this process so far.
+func OwnCPU() time.Duration {
 	var u unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {
 		return 0
@@ -30,9 +22,9 @@ func ownCPU() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// descendants returns pid and all processes below it. It reads every process of the system, which
+// Descendants returns pid and all processes below it. It reads every process of the system, which
 // takes milliseconds, so it must not run while latency is measured.
-func descendants(pid int) ([]int, error) {
+func Descendants(pid int) ([]int, error) {
 	if _, err := readStat(pid); err != nil {
 		return nil, fmt.Errorf("read the usage of process %d: %w", pid, err)
 	}
@@ -55,9 +47,9 @@ func descendants(pid int) ([]int, error) {
 	return tree, nil
 }
 
-// usageOfAll adds up processes. It fails when the first is gone. The time of another one that has
+// Read adds up processes. It fails when the first is gone. The time of another one that has
 // exited is counted by its parent.
-func usageOfAll(pids []int) (sum usage, _ error) {
+func Read(pids ...int) (sum Usage, _ error) {
 	for i, pid := range pids {
 		s, err := readStat(pid)
 		// The process CPU clock counts nanoseconds, and /proc only steps of 10 ms.
@@ -67,11 +59,11 @@ func usageOfAll(pids []int) (sum usage, _ error) {
 			err = unix.ClockGettime(int32(^pid<<3|schedulerClock), &clock)
 		}
 		if err != nil && i == 0 {
-			return usage{}, fmt.Errorf("read the usage of process %d: %w", pid, err)
+			return Usage{}, fmt.Errorf("read the usage of process %d: %w", pid, err)
 		}
-		sum.cpu += time.Duration(clock.Nano()) + s.cpu
-		sum.rss += s.rss
-		sum.anonymous += anonymousBytes(pid)
+		sum.CPU += time.Duration(clock.Nano()) + s.CPU
+		sum.Resident += s.Resident
+		sum.Anonymous += anonymousBytes(pid)
 	}
 	return sum, nil
 }
@@ -84,9 +76,26 @@ func anonymousBytes(pid int) int64 {
 	return (resident - shared) * int64(os.Getpagesize())
 }
 
+// PeakResident returns the highest resident memory since the start or ResetPeak, in bytes.
+func PeakResident(pid int) (int64, error) {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	if err != nil {
+		return 0, err
+	}
+	_, value, _ := bytes.Cut(status, []byte("VmHWM:"))
+	var kib int64
+	_, err = fmt.Sscan(string(value), &kib)
+	return kib << 10, err
+}
+
+// ResetPeak lowers PeakResident to the current resident memory.
+func ResetPeak(pid int) error {
+	return os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", pid), []byte("5"), 0)
+}
+
 // stat is one process as /proc/PID/stat shows it.
 type stat struct {
-	usage  // cpu is that of the children that have exited
+	Usage  // CPU is that of the children that have exited
 	parent int
 }
 
@@ -111,7 +120,7 @@ func readStat(pid int) (stat, error) {
 	}
 	const parent, cutime, cstime, rss = 4, 16, 17, 24
 	s := stat{parent: int(num(parent))}
-	s.cpu = time.Duration(num(cutime)+num(cstime)) * (time.Second / userHZ)
-	s.rss = num(rss) * int64(os.Getpagesize())
+	s.CPU = time.Duration(num(cutime)+num(cstime)) * (time.Second / userHZ)
+	s.Resident = num(rss) * int64(os.Getpagesize())
 	return s, nil
 }

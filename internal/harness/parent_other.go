@@ -1,6 +1,6 @@
 //go:build !linux
 
-package brokertest
+package harness
 
 import "syscall"
 
