@@ -70,7 +70,7 @@ func (v Value) schema(description string) Schema {
 		}
 	case Boolean:
 		s = Schema{"type": "boolean"}
-	case Text:
+	case Text, Any: // Any is an unchecked argument, for which clients send text
 		s = Schema{"type": "string"}
 	case NonEmptyText:
 		s = Schema{"type": "string", "minLength": 1}
