@@ -302,7 +302,13 @@ func (r *recovery) accept(complete bool) error {
 			return err
 		}
 	}
-	return r.b.streams.Repair()
+	if err := r.b.streams.Repair(); err != nil {
+		return err
+	}
+	if at := r.b.opt.RewoundAt; at > 0 {
+		r.b.streams.LeaveGaps(at)
+	}
+	return nil
 }
 
 // number creates the queues that the snapshot has without an id, and journals their identity.

@@ -30,7 +30,7 @@ func (r *recovery) recoverStreams(verifyAll bool) error {
 			return err
 		}
 		switch defined := q != nil && !r.unknown[l.ID]; {
-		case (!defined || !q.IsStream() || r.omitted[l.ID]) && l.Stats().Next == found.Skipped:
+		case (!defined || !q.IsStream() || r.omitted[l.ID]) && l.Gaps().Count(0, l.Stats().Next) == found.Skipped:
 			l.Delete(0) // it never had a message
 			continue
 		case defined && !q.IsStream():

@@ -10,7 +10,7 @@ func (k *streamCursor) lag(s *StreamStats, buffered int) uint64 {
 	if f == nil {
 		return 0
 	}
-	return min(s.Stable-min(f.Position(), s.Stable), s.Messages) + uint64(buffered)
+	return min(s.Gaps.Count(f.Position(), s.Stable), s.Messages) + uint64(buffered)
 }
 
 // streamCounts is counts for a stream. As in RabbitMQ, all stored messages count as ready.

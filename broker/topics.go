@@ -36,7 +36,7 @@ func (v topicQueues) StreamID(name string) uint64 {
 
 func (v topicQueues) HasHadMessages(name string) bool {
 	q := v.stream(name)
-	return q != nil && q.stream.Log.Stats().Next > 0
+	return q != nil && q.stream.Log.Stats().Next > q.stream.Log.Gaps().Skip(0)
 }
 
 func (v topicQueues) Snapshot(d *TopicDef) (*KafkaTopic, *atomic.Bool) {

@@ -93,7 +93,7 @@ func (x *transfer) admitToStream(q *Queue, m *Browsed) *Error {
 func (x *transfer) countStreamDrops() {
 	for q, s := range x.streams {
 		if first := q.stream.Log.Stats().First; x.AllowDrops && first > s.first {
-			x.result.Dropped += int(first - s.first)
+			x.result.Dropped += int(q.stream.Log.Gaps().Count(s.first, first))
 		}
 	}
 }

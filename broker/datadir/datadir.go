@@ -84,9 +84,17 @@ func (d *Dir) read(name string) ([]byte, error) {
 // RestoredAt returns when the directory was restored from a backup, in Unix ms. It is 0 if the
 // directory has another origin, or if the time is unreadable, which must not keep a broker from starting.
 func (d *Dir) RestoredAt() int64 {
-	text, _ := d.read(backup.RestoredFile)
-	at, _ := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
+	at, _ := d.readTime(backup.RestoredFile)
 	return at
+}
+
+// readTime returns 0 for a missing file.
+func (d *Dir) readTime(name string) (int64, error) {
+	text, err := d.read(name)
+	if text == nil {
+		return 0, err
+	}
+	return strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
 }
 
 // InconsistentError reports a directory that a broker cannot open without risking data.
@@ -120,6 +128,11 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 	}
 	if err := d.configure(&o, src, marker); err != nil {
 		return nil, broker.Recovery{}, err
+	}
+	o.RewoundAt, err = d.readTime(backup.RewoundFile)
+	if err != nil {
+		log.Error("cannot read the time of the restore, so streams may reuse offsets; write the current Unix time in ms to the file and restart",
+			"file", d.path(backup.RewoundFile), "error", err)
 	}
 	d.saved = src.sum
 	// A save adds the directory's ID and the checksum of the queue IDs if the files lack them.

@@ -66,10 +66,14 @@ only if a majority of the nodes is permanently lost. Messages that were confirme
 are missing afterwards. It also serves a cluster of one or two nodes that a damaged Raft log has
 stopped. After damage, it uses every intact record and keeps the node's files in the subdirectory raft.
 
+Streams continue at much higher offsets, so that running consumers skip no new message.
+
 Stop all nodes and back up the directory first. Run recover as the user that runs the broker.`,
 		Example: "  firemq cluster recover --data /var/lib/firemq",
 	}
 	c.Flags().String("data", "", "")
+	var offsets offsetChoice
+	offsets.addFlag(t, c)
 	return onDataDirectory(c, func(dir string) error {
 		warnings, err := cluster.Recover(dir)
 		for _, w := range warnings {
@@ -83,6 +87,9 @@ Stop all nodes and back up the directory first. Run recover as the user that run
 			recovered.RecordRecovery(warnings, slog.New(slog.NewTextHandler(t.err, nil)))
 			fmt.Fprintf(t.err, "note: \"firemq doctor --data %s\" counts the messages of each queue. "+
 				"The broker reports this damage until you run \"firemq ctl acknowledge-losses\".\n", printable(dir))
+		}
+		if err := offsets.apply(dir); err != nil {
+			return err
 		}
 		fmt.Fprintln(t.err, "warning: confirmed messages may be missing, and acknowledged messages may be delivered again")
 		_, err = fmt.Fprintf(t.out, `%s is now a standalone data directory.

@@ -27,6 +27,28 @@ type restoreCommand struct {
 	takeOver, download, ifEmpty bool
 	noResume                    bool
 	overrides                   points.Overrides
+	offsets                     offsetChoice
+}
+
+const keepOffsetsFlag = "keep-offsets"
+
+// offsetChoice says how streams continue after a restore or a cluster's recovery.
+type offsetChoice struct{ keep bool }
+
+func (o *offsetChoice) addFlag(t terminal, c *cobra.Command) {
+	f := pflag.NewFlagSet("", pflag.ContinueOnError) // its own, because an archive refuses the bucket's variables
+	f.BoolVar(&o.keep, keepOffsetsFlag, false, "continue streams without a gap in their offsets; safe only if no message is lost")
+	withEnv(f, keepOffsetsFlag)
+	c.Flags().AddFlagSet(f)
+	c.PreRunE = func(*cobra.Command, []string) error { return fromEnv(t, f) }
+}
+
+// apply follows the completion of the directory, so an interruption leaves the safe choice.
+func (o *offsetChoice) apply(dir string) error {
+	if !o.keep {
+		return nil
+	}
+	return backup.KeepOffsets(dir)
 }
 
 func newRestore(t terminal) *cobra.Command {
@@ -37,13 +59,15 @@ func newRestore(t terminal) *cobra.Command {
 		Long: `Restore verifies a backup and extracts it into a new or empty data directory. Run it as the user
 that runs the broker.
 
-FILE is an archive from "firemq ctl backup", or - for standard input. It takes only --data and
---if-empty.
+FILE is an archive from "firemq ctl backup", or - for standard input. It takes only --data,
+--if-empty and --keep-offsets.
 
 URL is a continuous backup, as s3://BUCKET/PREFIX or file:///PATH. The bucket's settings come from
 the same flags, environment and configuration file as the broker's. Without --take-over, restore
 only reads the bucket. Offloaded stream segments stay there, unless you add --download. After an
 interruption, repeat the command to continue the download.
+
+Streams continue at much higher offsets, so that running consumers skip no new message.
 
 The result is a standalone directory. "firemq cluster init" converts it for a cluster.`,
 		Example: `  firemq restore backup.tar --data /var/lib/firemq
@@ -60,6 +84,7 @@ The result is a standalone directory. "firemq cluster init" converts it for a cl
 	f.BoolVar(&r.download, "download", false, "also download offloaded stream segments, so that the directory needs no bucket")
 	f.BoolVar(&r.noResume, "no-resume", false, "discard the download of an interrupted restore, and leave none after an error")
 	f.BoolVar(&r.ifEmpty, "if-empty", false, "succeed without a change if the directory has data, or the bucket has no restore points")
+	r.offsets.addFlag(t, c)
 	addBucketSettings(f)
 	return c
 }
@@ -70,7 +95,7 @@ func (r *restoreCommand) run(c *cobra.Command, source string) (err error) {
 		return usagef("--data is required: see %s --help", c.CommandPath())
 	}
 	c.Flags().Visit(func(f *pflag.Flag) {
-		if !bucket.IsURL(source) && f.Name != "data" && f.Name != "if-empty" {
+		if !bucket.IsURL(source) && f.Name != "data" && f.Name != "if-empty" && f.Name != keepOffsetsFlag {
 			err = usagef("--%s does not apply to an archive: remove it, or give a bucket as s3://BUCKET/PREFIX or file:///PATH", f.Name)
 		}
 	})
@@ -96,6 +121,9 @@ func (r *restoreCommand) run(c *cobra.Command, source string) (err error) {
 	err = extract(c.Context(), r.t, source, r.data)
 	if err != nil {
 		return fmt.Errorf("%s was not restored: %w", source, err)
+	}
+	if err := r.offsets.apply(r.data); err != nil {
+		return err
 	}
 	return reportRestored(r.t, r.data, "Restored ", " to "+r.data)
 }
@@ -127,6 +155,9 @@ func (r *restoreCommand) fromBucket(ctx context.Context, o server.BucketOptions,
 	}
 	if err != nil {
 		return fmt.Errorf("%s was not restored: %w", url, cmp.Or(context.Cause(ctx), err))
+	}
+	if err := r.offsets.apply(r.data); err != nil {
+		return err
 	}
 	size := p.Size()
 	segments, offloaded := p.Offloaded()

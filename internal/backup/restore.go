@@ -20,6 +20,9 @@ const unfinished = "An interrupted firemq restore left this directory. Empty it 
 const (
 	// RestoredFile has the time of the restore that created a directory, in Unix ms.
 	RestoredFile = "restored"
+	// RewoundFile has the time at which a directory has lost its newest messages, in Unix ms. Streams
+	// skip their offsets. RestoredFile cannot say that, because earlier releases have left it behind.
+	RewoundFile = "rewound"
 
 	stagedFormatFile = FormatFile + ".restoring"
 	lockFile         = "firemq.lock"
@@ -150,7 +153,7 @@ func (t *Target) prune(top string, reusable func(name string) bool) error {
 
 func (t *Target) fill(reusable func(name string) bool, write func(*Target) error) (err error) {
 	// An interrupted restore may have left these, and files of two backups must never mix.
-	for _, name := range []string{"journal", "streams", "definitions.json", "losses.json", "losses.seen", OwnerFile, RestoredFile} {
+	for _, name := range []string{"journal", "streams", "definitions.json", "losses.json", "losses.seen", OwnerFile, RestoredFile, RewoundFile} {
 		t.created[name] = true
 		if reusable == nil {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(t.dir, name)))
@@ -168,14 +171,28 @@ func (t *Target) fill(reusable func(name string) bool, write func(*Target) error
 	if err := write(t); err != nil {
 		return err
 	}
-	now := fmt.Appendln(nil, time.Now().UnixMilli())
-	if err := vfs.WriteFile(vfs.OS{}, filepath.Join(t.dir, RestoredFile), now); err != nil {
+	if err := errors.Join(writeTime(t.dir, RestoredFile), MarkRewound(t.dir)); err != nil {
 		return err
 	}
 	if err := (vfs.OS{}).Rename(filepath.Join(t.dir, stagedFormatFile), marker); err != nil {
 		return err
 	}
 	return vfs.OS{}.SyncDir(t.dir)
+}
+
+func writeTime(dir, name string) error {
+	return vfs.WriteFile(vfs.OS{}, filepath.Join(dir, name), fmt.Appendln(nil, time.Now().UnixMilli()))
+}
+
+// MarkRewound writes RewoundFile. It must precede the step that lets a broker open dir.
+func MarkRewound(dir string) error { return writeTime(dir, RewoundFile) }
+
+// KeepOffsets reverses MarkRewound before the first start.
+func KeepOffsets(dir string) error {
+	if err := os.Remove(filepath.Join(dir, RewoundFile)); err != nil {
+		return fmt.Errorf("cannot keep the offsets of streams: %w; remove that file before the first start", err)
+	}
+	return vfs.OS{}.SyncDir(dir)
 }
 
 // Restore extracts an archive into dir; see Fill.

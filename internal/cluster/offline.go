@@ -10,6 +10,7 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/cluster/replica"
 	"github.com/firemq/firemq/internal/offload"
 	"github.com/firemq/firemq/internal/vfs"
@@ -130,7 +131,7 @@ func standaloneFiles(dir string) ([]string, error) {
 }
 
 // optionalFiles are in the root of a standalone directory, and move with it into and out of a cluster.
-var optionalFiles = []string{"definitions.json", "restored", "bucket.json", "losses.json", "losses.seen"}
+var optionalFiles = []string{"definitions.json", "restored", backup.RewoundFile, "bucket.json", "losses.json", "losses.seen"}
 
 func removeStandalone(dir string) (err error) {
 	for _, name := range append([]string{"journal", "streams"}, optionalFiles...) {
@@ -273,6 +274,9 @@ func Recover(dir string) (warnings []string, err error) {
 				return nil, err
 			}
 		}
+	}
+	if err := backup.MarkRewound(dir); err != nil {
+		return nil, err
 	}
 	for _, sub := range []string{"", "journal", "streams"} {
 		if err := (vfs.OS{}).SyncDir(filepath.Join(dir, sub)); err != nil && !errors.Is(err, os.ErrNotExist) {

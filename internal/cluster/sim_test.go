@@ -116,7 +116,7 @@ type simulation struct {
 	calm     bool                      // no further faults
 
 	// See TestSimulationOfRollbacks.
-	backup   *backup
+	backup   *diskCopy
 	branches []*history
 	down     *simNode // does not restart
 }

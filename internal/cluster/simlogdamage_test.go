@@ -215,5 +215,6 @@ func standaloneContent(t *testing.T, dir string) map[string][]byte {
 	}
 	delete(files, formatFile)
 	delete(files, "firemq.lock")
+	delete(files, "rewound")
 	return files
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/firemq/firemq/internal/vfs"
 )
 
-// backup is a copy of a node's disk.
-type backup struct {
+// diskCopy is a copy of a node's disk.
+type diskCopy struct {
 	mem      *vfs.Mem
 	branch   *history
 	restored bool
@@ -26,7 +26,7 @@ func TestSimulationOfRollbacks(t *testing.T) {
 	simulate(t, threeNodes, func(s *simulation) {
 		s.workload = s.proposeRandomOp
 		s.spared |= 1<<faultFill | 1<<faultInjure | 1<<(faultInjure+1)
-		s.backup = &backup{}
+		s.backup = &diskCopy{}
 		run := func(steps int, down *simNode) {
 			if s.chance(5) {
 				down = nil

@@ -73,11 +73,12 @@ func (s *Session) streamStats(r *request) {
 	case e != nil:
 		s.send(s.result(s.streamCode(name, e)).U32(0))
 	default:
+		stats.First = stats.Gaps.Skip(stats.First)
 		if stats.First == stats.Next {
 			stats.First, stats.LastChunk = math.MaxUint64, math.MaxUint64 // -1
 		}
 		s.send(s.result(wire.OK).U32(4).Text("first_chunk_id").U64(stats.First).Text("last_chunk_id").U64(stats.LastChunk).
-			Text("committed_chunk_id").U64(stats.LastChunk).Text("committed_offset").U64(stats.Next - 1))
+			Text("committed_chunk_id").U64(stats.LastChunk).Text("committed_offset").U64(uint64(stats.Gaps.Last(stats.Next))))
 	}
 }
 

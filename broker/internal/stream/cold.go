@@ -151,7 +151,7 @@ func (r *Reader) registerCold() bool {
 		l.cold = map[*Reader]struct{}{}
 	}
 	l.cold[r] = struct{}{}
-	return l.indexOf(&r.file.segment) >= 0 && l.committed.start <= max(r.From, r.next, r.resume)
+	return l.indexOf(&r.file.segment) >= 0 && l.committed.start <= r.wanted()
 }
 
 // wakeCold follows the removal of messages. l.mu is held.

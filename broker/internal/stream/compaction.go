@@ -94,7 +94,7 @@ func (l *Log) CompactionStats() *CompactionStats {
 	if l.offloaded.segments > 0 {
 		s.Problem = errOffloaded
 	}
-	for i := len(l.segments) - 1; i > 0 && l.segments[i].first > s.CleanOffset; i-- {
+	for i := len(l.segments) - 1; i > 0 && l.segments[i].first-l.segments[i].skipped > s.CleanOffset; i-- {
 		s.DirtyBytes += l.segments[i-1].size
 	}
 	return s
@@ -145,7 +145,7 @@ func (l *Log) compactionDue(now int64) int64 {
 		if s.marked > 0 && l.committed.stable() > s.retryAfter {
 			at = min(at, addTime(s.marked, config.DeleteRetention))
 		}
-		if l.segments[i+1].first <= max(clean, s.first) {
+		if next := &l.segments[i+1]; next.first-next.skipped <= max(clean, s.first) {
 			continue
 		}
 		dirty += s.size

@@ -115,6 +115,9 @@ const (
 	earlierAborts      // in a state chunk: earlier segments may have transactionAborted fields
 	cleanOffset        // see cleanKey
 	mark               // see Mark; the name has its offsets
+
+	// This needs no data format, because earlier releases keep a value with an unknown tag.
+	gap // the end of one of the Gaps; the name has its first offset and its time
 )
 
 // Key identifies a tracked value.

@@ -86,6 +86,7 @@ func (l *Log) endOf(s *segment) (offset uint64, time int64) {
 	defer l.mu.Unlock()
 	if i := l.indexOf(s); i >= 0 {
 		offset, time, _ = l.segmentEnd(i)
+		offset = max(uint64(l.gaps.Last(offset)+1), s.first)
 	}
 	return offset, time
 }

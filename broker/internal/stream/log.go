@@ -60,6 +60,7 @@ type Log struct {
 	ID   uint64
 	set  *Set
 	salt uint32 // of new segments
+	gaps *Gaps  // immutable once the stream has clients
 
 	start atomic.Uint64 // committed.start, for readers without the lock
 
@@ -401,9 +402,10 @@ type Stats struct {
 	Bytes       int64
 	Tracked     int    // named publishers and consumers
 	Producers   int    // idempotent Kafka producers
-	Messages    uint64 // Next-First, without the offsets that were compacted or skipped after damage
+	Messages    uint64 // Next-First, without the offsets that were compacted or skipped
 	Stable      uint64 // first offset of the oldest open Kafka transaction, or else Next
 	Aborted     int    // Kafka transactions
+	Gaps        *Gaps  // its type is internal to FireMQ
 
 	// The part of Segments and Bytes that is only in the bucket.
 	OffloadedSegments int
@@ -435,6 +437,7 @@ func (l *Log) statsAt(e *end) Stats {
 		s.Messages -= min(l.removedFrom(s.First), s.Messages)
 	}
 	s.Stable, s.Aborted = max(e.stable(), s.First), l.transactions.aborts
+	s.Gaps = l.gaps
 	l.describeOffloaded(&s, len(l.retained())-s.Segments)
 	return s
 }

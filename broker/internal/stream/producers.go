@@ -39,7 +39,7 @@ type producedBatch struct {
 func (p *producer) newest() *producedBatch { return &p.batches[p.count-1] }
 
 // check returns the stored batch that b repeats, or why a new one is out of order.
-func (all producers) check(b kafka.Batch) (original *producedBatch, e *kafka.Error) {
+func (all producers) check(b kafka.Batch, gaps *Gaps) (original *producedBatch, e *kafka.Error) {
 	id, epoch, sequence := b.Producer()
 	p, expected := all[id], int32(0)
 	switch {
@@ -55,6 +55,11 @@ func (all producers) check(b kafka.Batch) (original *producedBatch, e *kafka.Err
 			}
 		}
 		expected = (p.newest().sequence + p.newest().records) & math.MaxInt32 // it wraps to 0
+	}
+	// A rewind may have lost the batches in between. A transaction must not commit without them.
+	ahead := epoch > p.epoch || (sequence-expected)&math.MaxInt32 < math.MaxInt32/2
+	if ahead && gaps != nil && p.newest().offset < gaps.End && !b.Transactional() {
+		return nil, nil
 	}
 	if sequence != expected {
 		return nil, kafka.Errorf(kafka.OutOfOrderSequenceNumber, "producer %d sent sequence number %d instead of %d", id, sequence, expected)
@@ -144,7 +149,7 @@ func (l *Log) AppendKafka(b *kafka.Checked, now int64) (offset uint64, duplicate
 	if l.closed {
 		return 0, false, kafka.Errorf(kafka.UnknownTopicOrPartition, "the stream is deleted")
 	}
-	original, e := l.producers.check(b.Batch)
+	original, e := l.producers.check(b.Batch, l.gaps)
 	if e != nil {
 		return 0, false, e
 	}

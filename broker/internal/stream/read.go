@@ -175,8 +175,11 @@ func (r *Reader) NextSize() int {
 // Unread makes Next return its last chunk again.
 func (r *Reader) Unread() { r.pos, r.next = r.pos-r.chunk.size(), r.chunk.First }
 
+// wanted returns the lowest offset that the reader's next message can have.
+func (r *Reader) wanted() uint64 { return r.log.gaps.Skip(max(r.From, r.next, r.resume)) }
+
 func (r *Reader) wants(end uint64, timestamp int64) bool {
-	return end > max(r.From, r.resume) && r.time.reached(end, timestamp)
+	return end > r.log.gaps.Skip(max(r.From, r.resume)) && r.time.reached(end, timestamp)
 }
 
 // Next returns the next chunk with messages, or nil at the end of the stream. It reads from disk. A
@@ -230,12 +233,12 @@ func (r *Reader) advance() (more bool, err error) {
 	if r.started {
 		all = l.retained()
 	}
-	if wanted := max(r.From, r.next, r.resume); len(all) > 0 && wanted < all[0].first {
+	if wanted := r.wanted(); len(all) > 0 && wanted < all[0].first {
 		if r.exact {
 			return false, ErrExpired
 		}
 		if r.started {
-			r.Missed += all[0].first - wanted
+			r.Missed += l.gaps.Count(wanted, all[0].first)
 		}
 	}
 	r.started = true
@@ -263,7 +266,7 @@ func (r *Reader) advance() (more bool, err error) {
 func (r *Reader) enter(s *segment) {
 	if s.firstNumber() <= r.file.number {
 		r.resume, r.located = max(r.resume, r.next), false
-	} else if s.first > r.next {
+	} else if s.first > r.log.gaps.Skip(r.next) {
 		r.Lost = max(r.Lost, s.first)
 	}
 	r.file.release()

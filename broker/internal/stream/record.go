@@ -48,6 +48,7 @@ func (l *Log) appendItem(b []byte) []byte {
 			n--
 		}
 		segments, from = segments[n:], max(from, l.sealed)
+		tracked = l.appendNewGap(tracked)
 	default:
 		b = appendBytes(uvarint.Append(b, l.ID, itemComplete), l.config.Definition)
 		tracked = l.transactions.appendAborted(l.appendTracking(nil))

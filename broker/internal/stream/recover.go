@@ -118,6 +118,7 @@ func (l *Log) Recover(verifyAll bool) (r Recovery, err error) {
 	if len(l.segments) > 0 {
 		l.transactions.forgetAborted(l.segments[0].first)
 	}
+	l.loadGaps()
 	l.resumeCompaction()
 	l.account()
 	l.commit(l.appended)

@@ -148,6 +148,7 @@ func (l *Log) salvage(j *replayed, r *Recovery) {
 		maps.Copy(l.tracked, j.tracked)
 		l.applyTrailer(j.producers.appendTo(nil))
 		l.stateSegment = 0 // a damaged file never grows again
+		l.loadGaps()
 		l.appendTail(j.tail)
 		if j.end.next > l.appended.next {
 			j.end.at = l.appended.at
@@ -165,6 +166,9 @@ func (l *Log) appendTail(tail []byte) {
 		tail = tail[h.size():]
 		if h.Records == 0 || h.First < l.appended.next {
 			continue
+		}
+		if l.gaps.Count(l.appended.next, h.First) < h.First-l.appended.next { // no segment has a gap within it
+			l.stateSegment = 0
 		}
 		l.appended.next = h.First
 		buf := l.reserve(h.Kind, int(h.dataSize))

@@ -10,7 +10,7 @@
 // sizes of the files, and reads a file only if they differ.
 //
 // Invariants:
-//   - Readers see only committed chunks, from the files or from memory.
+//   - Readers see only committed chunks, from the files or from memory. See LeaveGaps for an exception.
 //   - The journal has every committed chunk that is not fsynced in its file.
 //   - A segment is complete before its successor exists, so only the last one can be torn.
 //   - The newest segment that starts with the tracked values is never removed by retention.
@@ -99,6 +99,8 @@ type Set struct {
 	readers chan readSlot
 	writers chan struct{} // holds a token for each file that is open for writing
 
+	rewoundAt int64 // see LeaveGaps; immutable after Start
+
 	appended, committed, stored atomic.Int64 // running totals, in bytes
 	buffered                    atomic.Int64 // the cost of all blocks
 	descriptionCost             atomic.Int64 // the sum of Log.descriptionCost
@@ -169,11 +171,16 @@ func (s *Set) Log(id uint64) *Log {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.logs[id] == nil {
-		s.logs[id] = &Log{
+		l := &Log{
 			ID: id, set: s, salt: rand.Uint32(), config: Config{MaxBytes: -1},
 			tracking: newTracking(), changed: map[Key]uint64{}, waiting: map[*Reader]struct{}{},
 			holds: map[*Reader]hold{}, forgotten: new(forgottenAborts),
 		}
+		if s.rewoundAt != 0 {
+			l.leaveGap(s.rewoundAt)
+			l.committed = l.appended
+		}
+		s.logs[id] = l
 	}
 	return s.logs[id]
 }

@@ -201,14 +201,14 @@ func (l *Log) readRecordTime(s *segment) {
 
 // followStart moves the reader to the start offset if that has passed it.
 func (r *Reader) followStart() error {
-	start, wanted := r.log.start.Load(), max(r.From, r.next, r.resume)
+	start, wanted := r.log.start.Load(), r.wanted()
 	switch {
 	case start <= wanted:
 		return nil
 	case r.exact:
 		return ErrExpired
 	case r.started:
-		r.Missed += start - wanted
+		r.Missed += r.log.gaps.Count(wanted, start)
 	}
 	r.From = start
 	r.relocate()

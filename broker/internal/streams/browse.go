@@ -40,17 +40,18 @@ type browser struct {
 // next page. With the origin FromLast, the value of start is a number of messages, for which it
 // searches while inTime returns true. It reads from disk, and logs an error besides returning it.
 func (s *Stream) Browse(start stream.Start, inTime func() bool, visit Visitor) (_ Extent, next uint64, err error) {
-	first, stable, _ := s.Offsets() // like a consumer, it does not see open transactions
+	first, stable, _ := s.Offsets()              // like a consumer, it does not see open transactions
+	end := uint64(s.Log.Gaps().Last(stable) + 1) // no further page follows for the offsets that a restore has skipped
 	switch start.Origin {
 	case stream.FromFirst:
 		start = at(first)
 	case stream.FromNext:
-		start = at(stable)
+		start = at(end)
 	case stream.FromLast:
-		next, err = s.tail(start.Value, stable, inTime)
+		next, err = s.tail(start.Value, end, inTime)
 		start = at(next)
 	}
-	b := browser{stream: s, visit: visit, extent: Extent{First: first, Next: stable}, next: next}
+	b := browser{stream: s, visit: visit, extent: Extent{First: first, Next: end}, next: next}
 	if err == nil {
 		err = b.read(start)
 	}
@@ -110,7 +111,9 @@ func (b *browser) addGap(to uint64, damaged bool) {
 		return
 	}
 	s := &b.extent
-	s.Gaps = append(s.Gaps, Gap{First: b.next, Last: to - 1, Damaged: damaged})
+	if unused := b.stream.Log.Gaps(); unused.Count(b.next, to) > 0 {
+		s.Gaps = append(s.Gaps, Gap{First: unused.Skip(b.next), Last: unused.Back(to, 1), Damaged: damaged})
+	}
 	b.next = to
 	b.full = b.full || len(s.Gaps) >= maxGaps
 }

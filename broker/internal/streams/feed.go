@@ -75,9 +75,9 @@ func (s *Stream) NewFeed(selection Selection, sink Sink) *Feed {
 		return f
 	}
 	stats := s.Log.Stats()
-	if stats.Aborted > 0 || stats.Messages != stats.Stable-stats.First || stats.Stable < stats.Next {
+	if stats.Aborted > 0 || stats.Messages != stats.Gaps.Count(stats.First, stats.Stable) || stats.Stable < stats.Next {
 		f.searchEnd = stats.Stable
-		f.position.Store(min(f.from, max(stats.Stable, 1)-1)) // the consumer has not caught up yet
+		f.position.Store(min(f.from, uint64(max(stats.Gaps.Last(stats.Stable), 0)))) // the consumer has not caught up yet
 	}
 	return f
 }

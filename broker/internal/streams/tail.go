@@ -14,8 +14,9 @@ type span struct{ first, end uint64 }
 // returns false, it returns the offset that it has reached.
 func (s *Stream) tail(n, end uint64, running func() bool) (uint64, error) {
 	first, _ := s.Range()
-	for step := n; n > 0 && end > first; step *= 2 {
-		from := end - min(step, end-first)
+	gaps := s.Log.Gaps()
+	for step := n; n > 0 && gaps.Count(first, end) > 0; step *= 2 {
+		from := gaps.Back(end, min(step, gaps.Count(first, end)))
 		spans, err := s.lastSpans(span{from, end}, n, running)
 		if err != nil || !running() {
 			return from, err

@@ -73,8 +73,11 @@ func (k *KafkaCursor) Append(r *KafkaRecords, limit int, force bool, converter *
 		// After its first batch, a partition may not be served again before the cache has evicted a download.
 		k.reader.SetCachedOnly(k.CachedOnly || r.size > 0)
 		c, err := k.source.nextIntact(k.reader)
-		if c == nil {
+		if err != nil {
 			return false, err
+		}
+		if c == nil {
+			return !k.reachEnd(r, limit, force), nil
 		}
 		for k.reader.From < c.End() {
 			batches, buf := c.Data, c.Buf
@@ -91,6 +94,17 @@ func (k *KafkaCursor) Append(r *KafkaRecords, limit int, force bool, converter *
 			}
 		}
 	}
+}
+
+// reachEnd adds a marker if the last offsets of the stream have no batch, and reports whether it fits. A
+// client that reads up to the end offset would otherwise wait for the next record. The marker belongs to
+// no transaction.
+func (k *KafkaCursor) reachEnd(r *KafkaRecords, limit int, force bool) bool {
+	if k.reader.From >= k.reader.Reached {
+		return true
+	}
+	marker := kafka.Marker{Commit: true}.AppendTo(nil, k.reader.Reached-1, k.source.Log.Stats().LastTime)
+	return k.add(r, marker, nil, limit, force)
 }
 
 // add appends the batches that end after the position, and reports whether all of them fit. buf

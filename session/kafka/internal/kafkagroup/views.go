@@ -108,5 +108,9 @@ func (o *Offset) Lag() (end, lag uint64) {
 
 // LagIn is Lag for a caller that has the stream's range.
 func (o *Offset) LagIn(first, end uint64) uint64 {
-	return end - min(max(uint64(max(o.Next, 0)), first), end)
+	from := min(max(uint64(max(o.Next, 0)), first), end)
+	if o.Stream == nil {
+		return end - from
+	}
+	return o.Stream.Stream().Log.Gaps().Count(from, end)
 }
