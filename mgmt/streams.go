@@ -14,7 +14,10 @@ import (
 
 // showStream adds the figures of a stream, whose messages are not in memory.
 func showStream(q *api.Queue, s *broker.StreamCounts) {
-	q.Segments, q.FirstOffset, q.CommittedOffset, q.MaxOffsetLag = &s.Segments, &s.First, new(int64(s.Next)-1), &s.MaxLag
+	q.Segments, q.FirstOffset, q.CommittedOffset, q.MaxOffsetLag = &s.Segments, &s.First, new(s.Gaps.Last(s.Next)), &s.MaxLag
+	for g := s.Gaps; g != nil; g = g.Earlier {
+		q.SkippedOffsets = append(q.SkippedOffsets, []uint64{g.First, g.End - 1})
+	}
 	q.LocalBytes, q.OffloadedBytes = new(s.Bytes-s.OffloadedBytes), &s.OffloadedBytes
 	q.OffloadedSegments, q.FirstLocalOffset, q.ColdReadBytes = &s.OffloadedSegments, &s.FirstLocal, &s.ColdReadBytes
 	if s.Stable < s.Next {

@@ -163,6 +163,8 @@ type Queue struct {
 	KafkaConsumers int `json:"kafka_consumers,omitempty"`
 	// LastStableOffset is the first offset of a stream's oldest open Kafka transaction, if it has one.
 	LastStableOffset *uint64 `json:"last_stable_offset,omitempty"`
+	// SkippedOffsets has the first and the last offset of each gap that a restore has left, newest first.
+	SkippedOffsets [][]uint64 `json:"skipped_offsets,omitempty"`
 
 	Compaction *StreamCompaction `json:"compaction,omitempty"` // only a compacted stream has it
 

@@ -129,6 +129,8 @@ async function streamClients(q, signal) {
     groupsOf(q.vhost, { stream: q.name }, signal), topicSettings(`/queues${where}`, signal),
     get(`/stream/publishers${where}`, {}, signal), get(`/stream${where}/tracking`, {}, signal).catch(() => ({})),
   ]);
+  const skippedAfter = (offset) => (q.skipped_offsets ?? [])
+    .reduce((sum, [first, last]) => sum + Math.max(Math.min(last, q.committed_offset) - Math.max(first - 1, offset), 0), 0);
   const counter = (title, kind) => ({ title, num: true, class: kind, cell: (p) => num(p[title.toLowerCase()]) });
   return [groups, settings, card("Publishers", table("Publishers", [
     { title: "Name", cell: (p) => p.reference || `unnamed (${p.publisher_id})` },
@@ -138,7 +140,7 @@ async function streamClients(q, signal) {
   ], publishers, "No stream protocol publishers are visible.")), card("Stored offsets", table("Stored offsets", [
     { title: "Name", cell: ([n]) => n },
     { title: "Offset", num: true, cell: ([, o]) => num(o) },
-    { title: "Lag", num: true, cell: ([, o]) => num(Math.min(Math.max(q.committed_offset - o, 0) || 0, q.messages)) },
+    { title: "Lag", num: true, cell: ([, o]) => num(Math.min(Math.max(q.committed_offset - o - skippedAfter(o), 0) || 0, q.messages)) },
   ], Object.entries(offsets).sort((a, b) => a[1] - b[1]).slice(0, 500), "None visible."))];
 }
 

@@ -26,8 +26,7 @@ type GroupPosition struct {
 
 // Lag returns the highest lag of a group.
 func (p *GroupPosition) Lag(s *broker.StreamStats) uint64 {
-	slowest := kafka.GroupOffset{Next: p.lowest}
-	return slowest.LagIn(s.First, s.Next)
+	return s.Gaps.Count(max(uint64(max(p.lowest, 0)), s.First), s.Next)
 }
 
 // GroupPositions are immutable, and have the streams that groups read by their IDs.

@@ -48,6 +48,11 @@ type streamRange struct {
 	first, end uint64
 }
 
+func (p streamRange) lag(committed int64) uint64 {
+	o := kafka.GroupOffset{Stream: p.stream, Next: committed}
+	return o.LagIn(p.first, p.end)
+}
+
 // KafkaGroups reads the groups of a vhost. It omits the groups and partitions that are not wanted. A
 // group has all partitions of every topic that it has committed or is assigned.
 func KafkaGroups(b *broker.Broker, hub *kafka.Hub, vhost string, wantGroup func(string) bool, want PartitionFilter) (list []KafkaGroup) {
@@ -111,7 +116,7 @@ func (r *groupReader) committedRange(t *topicRanges, o *kafka.GroupOffset) strea
 func (t *topicTotals) add(p streamRange, o *kafka.GroupOffset, sign int) {
 	if p.stream != nil {
 		t.count += sign
-		t.lag += uint64(sign) * o.LagIn(p.first, p.end)
+		t.lag += uint64(sign) * p.lag(o.Next)
 	}
 }
 
@@ -165,7 +170,7 @@ func (g *KafkaGroup) WithPartitions() api.KafkaGroup {
 			return
 		}
 		row := api.KafkaPartition{
-			Topic: o.Topic, Partition: o.Index, Stream: p.stream.Name(), End: p.end, Lag: o.LagIn(p.first, p.end),
+			Topic: o.Topic, Partition: o.Index, Stream: p.stream.Name(), End: p.end, Lag: p.lag(o.Next),
 			Owner: members[owners[o.Partition]],
 		}
 		if o.Next >= 0 {

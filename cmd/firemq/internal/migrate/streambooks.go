@@ -51,19 +51,19 @@ func (m *migration) streamBalance(q *migratedQueue) balance {
 		b.fail("cannot verify the copy: %s", err)
 		return b
 	}
-	b.Arrived = int(now.Last + 1)
+	b.Arrived = now.count(0, now.Last+1)
 	b.Remaining = new(max(q.Messages-b.Arrived, 0))
 	if k.complete {
 		b.Remaining = &k.open
 	}
-	b.Missing = max(k.confirmed-int(now.Last-k.before.Last), 0) + k.removed
+	b.Missing = max(k.confirmed-now.count(k.before.Last+1, now.Last+1), 0) + k.removed
 	b.Had = b.Arrived + *b.Remaining + b.Missing
 	b.explain(k.removed, "were removed by the source's retention")
 	if b.Missing > 0 {
 		b.fail("the destination has confirmed %d messages that it has not stored; delete the stream there and copy it again", b.Missing)
 	}
 	if k.confirmed > 0 {
-		b.Dropped = int(max(now.First-k.before.First, 0))
+		b.Dropped = now.count(k.before.First, now.First)
 	}
 	if b.Dropped > 0 && !m.o.AllowDrops {
 		b.fail("the destination's retention removed %d messages; raise its limit, delete the stream there and copy it again, "+

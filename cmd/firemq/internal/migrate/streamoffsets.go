@@ -18,6 +18,17 @@ type streamOffsets struct {
 	First int64  `json:"first_offset"`
 	Last  int64  `json:"committed_offset"`
 	Open  *int64 `json:"last_stable_offset"` // the start of the oldest open transaction
+
+	Skipped [][2]int64 `json:"skipped_offsets"`
+}
+
+// count returns the number of offsets in [from, to) that no restore has skipped.
+func (o *streamOffsets) count(from, to int64) int {
+	n := max(to-from, 0)
+	for _, skipped := range o.Skipped {
+		n -= max(min(skipped[1]+1, to)-max(skipped[0], from), 0)
+	}
+	return int(n)
 }
 
 func (q *migratedQueue) queuePath() string { return api.Path("queues", q.VHost, q.Name) }
@@ -47,7 +58,7 @@ func (s *streamCopy) nextChunk(ctx context.Context, src *streamClient) (*streamC
 			continue
 		}
 		if offsets.Open != nil {
-			s.copy.open = int(offsets.Last + 1 - *offsets.Open)
+			s.copy.open = offsets.count(*offsets.Open, offsets.Last+1)
 		}
 		return nil, nil
 	}
@@ -78,7 +89,7 @@ func (s *streamCopy) checkSkipped(ctx context.Context) error {
 		return err
 	}
 	for _, gap := range s.skipped {
-		s.copy.removed += int(max(min(gap[1], offsets.First)-gap[0], 0))
+		s.copy.removed += offsets.count(gap[0], min(gap[1], offsets.First))
 	}
 	s.skipped = nil
 	s.checkedAt = time.Now()
