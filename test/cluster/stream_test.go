@@ -42,7 +42,7 @@ func TestStreamSurvives(t *testing.T) {
 		from.c.await("a backup", func() bool {
 			return from.command(brokertest.Binary(t), "ctl", "backup", to.data+".tar", "--data", from.data).Run() == nil
 		})
-		to.c.firemq("restore", to.data+".tar", "--data", to.data)
+		to.c.firemq("restore", to.data+".tar", "--data", to.data, "--keep-offsets") // the ledger allows no gap
 	}
 
 	single := newSingle(t)
@@ -89,7 +89,7 @@ func TestStreamSurvives(t *testing.T) {
 	start(restored)
 	verify(restored)
 	follower.stop()
-	c.firemq("cluster", "recover", "--data", follower.data)
+	c.firemq("cluster", "recover", "--data", follower.data, "--keep-offsets")
 	start(follower, standalone...)
 	verify(follower)
 }

@@ -26,7 +26,7 @@ func TestOffloadedFixtureOpensWhole(t *testing.T) {
 	root := fixture(t, "format11-offloaded")
 	data, downloaded := filepath.Join(root, "data"), t.TempDir()
 	mentions(t, command(t, 0, data, "doctor", "--bucket", bucketIn(root)), "5 stream segments")
-	command(t, 0, downloaded, "restore", bucketIn(root), "--download")
+	command(t, 0, downloaded, "restore", bucketIn(root), "--download", "--keep-offsets")
 	for _, s := range []*session{openSession(t, data, "--bucket", bucketIn(root)), openSession(t, downloaded)} {
 		bodies, next := s.replay("tiered")
 		if next != offloadedMessages {

@@ -43,7 +43,7 @@ func TestFixturesOpenWholeInACluster(t *testing.T) {
 	for _, format := range []string{"3", "6"} {
 		t.Run("recover "+format, func(t *testing.T) {
 			data := fixture(t, "format"+format+"-killed")
-			command(t, 0, data, "cluster", "recover")
+			command(t, 0, data, "cluster", "recover", "--keep-offsets")
 			openSession(t, data).verifyFixture(format)
 		})
 	}

@@ -100,7 +100,10 @@ func awaitSessionTimeout(s *scene) {
 }
 
 func echoFranz(s *scene, _ brokertest.Cluster, output chan<- string) func(string) {
-	c := s.join(append(quickRetries, kgo.SessionTimeout(echoSessionMillis*time.Millisecond))...)
+	return echoWith(s, s.join(append(quickRetries, kgo.SessionTimeout(echoSessionMillis*time.Millisecond))...), output)
+}
+
+func echoWith(s *scene, c *kgo.Client, output chan<- string) func(string) {
 	var consuming sync.WaitGroup
 	s.Cleanup(consuming.Wait)
 	consuming.Go(func() {

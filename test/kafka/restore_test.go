@@ -54,7 +54,7 @@ func TestRestoreAbortsOpenTransactions(t *testing.T) {
 		s.addr = restored.Addr("kafka")
 		x.connect()
 		s.wantCode("the old producer's commit", x.end(true), kerr.ProducerFenced)
-		s.awaitCommitted(0, 4, "before after")
+		s.awaitCommitted(0, newScene(t, s.addr, s.name).endOffset(), "before after")
 	}
 
 	later := s.transactor("later", 10*time.Minute)

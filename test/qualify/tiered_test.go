@@ -135,14 +135,14 @@ func (h *history) subscribe(ch *amqp.Channel, offset int64) (checkNext func() er
 	}, err
 }
 
-// restore replaces the disk with the newest point.
+// restore replaces the disk with the newest point. Its clients stop meanwhile, so offsets can repeat.
 func (h *history) restore() {
 	c, saved := h.w.c, h.confirmed.Load()
 	h.node.call("POST", "/api/bucket/sync", nil)
 	h.node.wipe()
 	h.clients.stop(c)
 	h.confirmed.Store(saved)
-	h.node.onBucket("restore", historyURL, "--data", h.node.Options.Data, "--take-over")
+	h.node.onBucket("restore", historyURL, "--data", h.node.Options.Data, "--take-over", "--keep-offsets")
 	h.node.start()
 	h.clients.resume(c)
 }

@@ -42,6 +42,7 @@ CLIENTS = {
     # With sparse connections, it depends on timing whether it has one to each.
     "confluent-kafka-connected": lambda: with_confluent_kafka({"enable.sparse.connections": False}),
     "confluent-kafka-all-nodes": lambda: with_confluent_kafka({"enable.sparse.connections": False}),
+    "confluent-kafka-idempotent": lambda: with_confluent_kafka({"enable.idempotence": True}),
     "kafka-python": with_kafka_python,
 }
 CLIENTS[CLIENT]()
