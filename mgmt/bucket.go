@@ -12,6 +12,7 @@ import (
 	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/internal/points"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/findings"
 )
 
 // Bucket is a node's continuous backup. Its methods are safe for concurrent use. Sync and TakeOver
@@ -101,20 +102,12 @@ func (r *request) awaitBucket(name string, seconds int, operation func(Bucket, c
 	switch {
 	case ctx.Err() != nil: // carryOut replaces this if the tenure has ended
 		return failed(ops.StillRunning, fasthttp.StatusGatewayTimeout, "still_running", fmt.Sprintf(
-			"the %s is still running after %s%s; it continues, see firemq ctl bucket status",
-			name, count(seconds, "second", "seconds"), leftToUpload(status.PendingBytes)))
+			"the %s is still running after %s; it continues, see firemq ctl bucket status",
+			name, findings.UploadDelay(seconds, status.PendingBytes)))
 	case status.State == api.BucketStandby:
 		return r.unavailable("the cluster's leader is changing; retry")
 	case name == "sync" && status.State == api.BucketGuest:
 		return failed(ops.NotWriter, fasthttp.StatusConflict, "not_writer", fmt.Sprintf("bucket %s failed: %v", name, err))
 	}
 	return failed(ops.BucketFailed, fasthttp.StatusBadGateway, "bucket_error", fmt.Sprintf("bucket %s failed: %v", name, err))
-}
-
-// leftToUpload returns a clause about the pending bytes, unless they are too few to explain a delay.
-func leftToUpload(pending int64) string {
-	if pending < 1<<20 {
-		return ""
-	}
-	return fmt.Sprintf(", with %s left to upload", bytesText(uint64(pending)))
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/mgmt/internal/findings/findingstest"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
 )
 
@@ -14,6 +15,9 @@ const (
 
 	GarbageBytes = httpd.GarbageBytes
 )
+
+// CheckFinding compares a finding with its expected text.
+var CheckFinding = findingstest.CheckFinding
 
 // ListenAt is Listen with other times for a header, a body and an answer.
 func ListenAt(addr string, o Options, header, body, answer time.Duration) (*Server, error) {

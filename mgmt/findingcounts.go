@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/firemq/firemq/mgmt/internal/findings"
 	"github.com/firemq/firemq/mgmt/internal/metrics"
 )
 
@@ -57,22 +58,9 @@ func (c *findingCounter) counts() []metrics.FindingCount {
 	return *c.latest.Load()
 }
 
-// countFindings omits the findings about links, Kafka groups, transactions and permissions, which
-// depend on the user who asks. None of those is critical.
-func (s *Server) countFindings() (counts []metrics.FindingCount) {
-	d := &doctor{s: s, patience: patience, now: time.Now()}
-	if s.tenure.leading {
-		d.examine(s.opt.Broker.VHosts())
-	} else {
-		d.dataDirectory()
+func (s *Server) countFindings() []metrics.FindingCount {
+	if !s.tenure.leading {
+		return findings.CountOnFollower(s.storage())
 	}
-	index := map[string]int{}
-	for _, f := range d.list {
-		if _, known := index[f.Code]; !known {
-			index[f.Code] = len(counts)
-			counts = append(counts, metrics.FindingCount{Code: f.Code, Severity: f.Severity})
-		}
-		counts[index[f.Code]].Count++
-	}
-	return counts
+	return s.findingSource().Count(time.Now())
 }

@@ -4,9 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net"
-	"os"
-	"path/filepath"
-	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -20,55 +17,8 @@ import (
 	"github.com/firemq/firemq/mgmt/api"
 )
 
-// Each finding of a report is brought about in a broker here, or in reportwords_test.go where that takes a clock or a
+// Each finding of a report is brought about in a broker here, or in internal/findings where that takes a clock or a
 // disk of the test's own.
-
-// TestFindingsAreListed: the table in spec/monitoring.md has the codes that there are, with their severities.
-func TestFindingsAreListed(t *testing.T) {
-	page, err := os.ReadFile("../spec/monitoring.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, table, _ := strings.Cut(string(page), "| Code | Severity | Meaning |")
-	table, _, _ = strings.Cut(table, "\n\n")
-	told := map[string]string{}
-	for line := range strings.Lines(table) {
-		cells := strings.Split(line, "|")
-		if len(cells) != 5 || strings.HasPrefix(cells[1], "-") {
-			continue
-		}
-		codes, severities := strings.Split(cells[1], ","), strings.Split(cells[2], ",")
-		for i, code := range codes {
-			told[strings.TrimSpace(code)] = strings.TrimSpace(severities[min(i, len(severities)-1)])
-		}
-	}
-	var source []byte
-	names, _ := filepath.Glob("report*.go")
-	for _, name := range names {
-		text, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if !strings.HasSuffix(name, "_test.go") {
-			source = append(source, text...)
-		}
-	}
-	made := map[string]string{}
-	severity := map[string]string{"Critical": api.Critical, "Warning": api.Warning, "Note": api.Note}
-	for _, m := range regexp.MustCompile(`api\.(Critical|Warning|Note),(?: Code:)? "([a-z-]+)"`).FindAllStringSubmatch(string(source), -1) {
-		made[m[2]] = severity[m[1]]
-	}
-	made["consumer-stuck"], made["unacked-for-long"] = api.Warning, api.Note // set apart from each other
-	want := mgmt.Findings()
-	for code := range want {
-		if told[code] != want[code] || made[code] != want[code] {
-			t.Errorf("%s is %q in the docs and %q in the code, want %q", code, told[code], made[code], want[code])
-		}
-	}
-	if len(told) != len(want) || len(made) != len(want) {
-		t.Errorf("%d in the docs, %d in the code, %d tested: %v, %v", len(told), len(made), len(want), told, made)
-	}
-}
 
 // report waits for a finding about an object and checks its words; patience is that of the request.
 func (c *client) finding(key, name string) {

@@ -8,7 +8,7 @@ func deleteLosses(r *request) error {
 	n := 0
 	if r.s.opt.Storage != nil {
 		var err error
-		n, err = r.s.opt.Storage().acknowledge()
+		n, err = acknowledgeIn(r.s.opt.Storage())
 		if err != nil {
 			return r.unavailable("cannot acknowledge the losses: " + err.Error())
 		}
@@ -17,7 +17,7 @@ func deleteLosses(r *request) error {
 	return r.ok(ops.Acknowledged{Acknowledged: n})
 }
 
-func (s Storage) acknowledge() (int, error) {
+func acknowledgeIn(s Storage) (int, error) {
 	if s.Acknowledge == nil {
 		return 0, nil
 	}

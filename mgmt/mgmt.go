@@ -6,7 +6,7 @@
 // Handlers run on their connection's goroutine and may wait for the disk.
 //
 // Its internal packages are httpd (connections and limits), jsonview (responses), stats (rates
-// and memory) and metrics (Prometheus).
+// and memory), metrics (Prometheus) and findings (the health report).
 package mgmt
 
 import (
@@ -29,6 +29,7 @@ import (
 	"github.com/firemq/firemq/internal/admission"
 	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/findings"
 	"github.com/firemq/firemq/mgmt/internal/httpd"
 	"github.com/firemq/firemq/mgmt/internal/metrics"
 	"github.com/firemq/firemq/mgmt/internal/stats"
@@ -184,7 +185,7 @@ type Server struct {
 	sampler  *stats.Sampler
 	findings *findingCounter
 
-	grantFindings  grantFindings
+	grantFindings  findings.GrantCache
 	groupPositions stats.PositionCache
 
 	checkingPolicy sync.Mutex // held from the check of a policy change against Denies to its end

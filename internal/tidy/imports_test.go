@@ -46,7 +46,8 @@ var forbidden = []struct {
 
 // testSupport may be imported only by tests and by itself.
 const testSupport patterns = "internal/leak internal/must internal/rawamqp internal/seeded internal/testuser internal/tier " +
-	"internal/bucket/buckettest internal/frames/kafka/kafkatest session/internal/sessiontest test/..."
+	"internal/bucket/buckettest internal/frames/kafka/kafkatest session/internal/sessiontest " +
+	"mgmt/internal/findings/findingstest test/..."
 
 // anyModule has the packages that homes does not restrict. It does not restrict tests either.
 const anyModule patterns = "test/... bench/paired examples/..."

@@ -1,0 +1,56 @@
+package findings
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/firemq/firemq/mgmt/api"
+)
+
+// shovels reports the shovels that cannot forward messages.
+func (d *doctor) shovels(links Links, vhosts []string) {
+	for _, s := range links.Status() {
+		if !slices.Contains(vhosts, s.VHost) {
+			continue
+		}
+		if s.RefusedMessage != nil {
+			d.refusedMessage(s.RefusedMessage, api.Finding{
+				Severity: api.Warning, Code: "shovel-message-refused", Kind: "shovel", VHost: s.VHost, Name: s.Name,
+				Summary: "The shovel is blocked at one message.",
+			})
+		}
+		if s.Reason != "" {
+			d.find(api.Finding{
+				Severity: api.Warning, Code: "shovel-failing", Kind: "shovel", VHost: s.VHost, Name: s.Name,
+				Summary: "The shovel cannot forward messages.",
+				Cause:   capital(strings.TrimSuffix(s.Reason, ".")) + ".",
+				Action:  shovelAction(&s),
+			})
+		}
+	}
+}
+
+// refusedMessage completes the finding about the message that blocks a link.
+func (d *doctor) refusedMessage(m *api.RefusedMessage, f api.Finding) {
+	f.Cause = fmt.Sprintf("The destination has repeatedly refused a message of %s.", count(m.Size, "byte", "bytes"))
+	f.Action = "If the destination is only full or lacks a binding, correct that, and the link continues. " +
+		fmt.Sprintf(`If it will never accept this message, run "firemq ctl set-aside %s". `, m.ID)
+	if m.DiscardWarning == "" {
+		f.Action += "The source dead-letters the message."
+	} else {
+		f.Action += "This needs --discard: " + m.DiscardWarning + "."
+	}
+	d.find(f)
+}
+
+func shovelAction(s *api.Shovel) string {
+	switch {
+	case s.State == "terminated" && s.Type == "static":
+		return "Repair the endpoint or correct the configuration. The shovel does not retry, so then restart the broker."
+	case s.State == "terminated":
+		return fmt.Sprintf(`Repair the endpoint or correct the definition. The shovel does not retry, so then run "%s".`,
+			ctlCommand("restart-shovel", s.VHost, s.Name))
+	}
+	return "Repair the endpoint or correct the definition. The shovel retries automatically."
+}
