@@ -1,9 +1,7 @@
 package ops
 
-import "github.com/firemq/firemq/mgmt/api"
-
 var (
-	GetHealthReport = Op[ReportQuery, api.Report]{
+	GetHealthReport = Op[ReportQuery, Report]{
 		ID: "getHealthReport", Route: "GET /health/report", Access: Member, Added: true, Takes: Columns,
 		Summary: "List health findings", Manual: "monitoring.md#health-findings",
 	}
