@@ -71,7 +71,7 @@ func (d *doctor) doubtfulDenies(vhosts []string) {
 		list := acls.List(denies)
 		if notes := denyeffects.Describe(vhost, list, denyeffects.Users{Store: d.Broker.Users()}); len(notes) > 0 {
 			d.find(api.Finding{
-				Severity: api.Note, Code: "kafka-deny-other-protocols", Kind: "vhost", VHost: vhost, Name: vhost,
+				Code: "kafka-deny-other-protocols", Kind: "vhost", VHost: vhost, Name: vhost,
 				Summary: "A Kafka Deny ACL also restricts other protocols.",
 				Cause:   strings.Join(notes, " "),
 				Action:  "If an application needs one of these actions, replace the Deny with one that names only other users.",
@@ -79,11 +79,11 @@ func (d *doctor) doubtfulDenies(vhosts []string) {
 		}
 		if warnings := d.ACLWarnings(vhost, list); len(warnings) > 0 {
 			d.find(api.Finding{
-				Severity: api.Note, Code: "kafka-deny-unused", Kind: "vhost", VHost: vhost, Name: vhost,
+				Code: "kafka-deny-unused", Kind: "vhost", VHost: vhost, Name: vhost,
 				Summary: "A Kafka Deny ACL may protect nothing.",
 				Cause:   "The broker found that " + listNames(warnings),
-				Action:  "Check the output of firemq ctl list kafka-acls, and replace the ACLs that have a mistake.",
-			})
+				Action:  "Check the output of %s, and replace the ACLs that have a mistake.",
+			}, listKafkaACLs.in(vhost))
 		}
 	}
 }

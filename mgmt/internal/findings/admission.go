@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/firemq/firemq/internal/cluster/status"
-	"github.com/firemq/firemq/mgmt/api"
 )
 
 // manyWaiting is more than the few clients that a listen queue holds for a moment.
@@ -23,25 +22,25 @@ func (d *doctor) sockets() {
 }
 
 // reportAdmission reports new connections that wait, or that were recently aborted or refused.
-func reportAdmission(kind string, a status.Admission, found func(severity, code, summary, cause, action string)) {
+func reportAdmission(kind string, a status.Admission, found reporter) {
 	if a.MaxSockets > 0 && a.Sockets >= a.MaxSockets {
-		found(api.Warning, "open-files-at-limit", "New clients wait until a connection closes.",
+		found("open-files-at-limit", "New clients wait until a connection closes.",
 			fmt.Sprintf("The open-file limit allows %s.", count(a.MaxSockets, "connection", "connections")),
 			"Raise the hard limit (LimitNOFILE, ulimit -Hn) and restart the broker, or close unused connections.")
 	}
 	if a.Waiting >= manyWaiting {
-		found(api.Warning, "connections-waiting", "New connections wait to be accepted.",
+		found("connections-waiting", "New connections wait to be accepted.",
 			fmt.Sprintf("%d %s connections are waiting, and %d are logging in.", a.Waiting, kind, a.Pending),
 			"This is normal after a restart or failover. If it persists, check the CPU, the authentication backends and the open-file limit.")
 	}
 	if a.RecentAbort {
-		found(api.Note, "connections-aborted", "Clients were disconnected because they were too slow to log in.",
+		found("connections-aborted", "Clients were disconnected because they were too slow to log in.",
 			fmt.Sprintf("Of the %s connections since the start, %d timed out and %d were evicted to make room.", kind, a.TimedOut, a.Evicted),
 			"Look for port scanners, stalled clients and packet loss. The node logs each address with \"connection aborted\". "+
 				"This finding clears 5 minutes after the last abort.")
 	}
 	if a.RecentRefusal {
-		found(api.Note, "connections-refused", "Clients were refused before their login.",
+		found("connections-refused", "Clients were refused before their login.",
 			fmt.Sprintf("Of the %s connections since the start, the node refused %d.", kind, a.Refused),
 			"Search the broker log for \"connection refused\", which names the cause. This finding clears 5 minutes after the last refusal.")
 	}

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/admission"
-	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/metrics"
 )
 
@@ -16,7 +15,7 @@ func TestAdmissionFindings(t *testing.T) {
 	d := &doctor{Source: s, now: now}
 	d.admission()
 	for _, code := range []string{"connections-waiting", "connections-aborted", "connections-refused"} {
-		CheckFinding(t, api.Report{Findings: d.list}, code, "n")
+		CheckFinding(t, d.result(), code, "n")
 	}
 
 	s.Gates[0].Stats.Waiting = 1

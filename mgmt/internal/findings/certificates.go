@@ -45,17 +45,17 @@ func (d *doctor) certificates() {
 
 // certificate reports a node's certificate if it has expired or will soon.
 func (d *doctor) certificate(node string, start, end time.Time, cause string) {
-	found := func(severity, code, summary string) {
+	found := func(code, summary string) {
 		d.find(api.Finding{
-			Severity: severity, Code: code, Kind: "node", Name: node, Summary: summary, Cause: cause,
+			Code: code, Kind: "node", Name: node, Summary: summary, Cause: cause,
 			Action: "Replace the certificate and key files. Listeners, shovels and federation links load them automatically. An authentication backend needs a restart.",
 		})
 	}
 	switch left := end.Sub(d.now); {
 	case left <= 0:
-		found(api.Critical, "certificate-expired", "A TLS certificate has expired, so peers reject new connections.")
+		found("certificate-expired", "A TLS certificate has expired, so peers reject new connections.")
 	case left < min(expiryNotice, end.Sub(start)/4):
-		found(api.Warning, "certificate-expiring", fmt.Sprintf("A TLS certificate expires in %s.", lasted(left)))
+		found("certificate-expiring", fmt.Sprintf("A TLS certificate expires in %s.", lasted(left)))
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -35,23 +36,18 @@ func TestFindingsAreListed(t *testing.T) {
 			told[strings.TrimSpace(code)] = strings.TrimSpace(severities[min(i, len(severities)-1)])
 		}
 	}
-	var source []byte
-	names, _ := filepath.Glob("*.go")
-	for _, name := range names {
-		text, err := os.ReadFile(name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if !strings.HasSuffix(name, "_test.go") {
-			source = append(source, text...)
-		}
-	}
 	made := map[string]string{}
-	severity := map[string]string{"Critical": api.Critical, "Warning": api.Warning, "Note": api.Note}
-	for _, m := range regexp.MustCompile(`api\.(Critical|Warning|Note),(?: Code:)? "([a-z-]+)"`).FindAllStringSubmatch(string(source), -1) {
-		made[m[2]] = severity[m[1]]
+	isCode := regexp.MustCompile(`^"[a-z]+(-[a-z]+)+"$`)
+	for _, literal := range literalsReachedFrom(t, "Report") {
+		if code := strings.Trim(literal, `"`); isCode.MatchString(literal) {
+			made[code] = severities[code]
+		}
 	}
-	made["consumer-stuck"], made["unacked-for-long"] = api.Warning, api.Note // set apart from each other
+	delete(made, "too-large")           // a queue
+	delete(made, "federation-upstream") // a policy key
+	if !maps.Equal(made, severities) {
+		t.Errorf("the rules have the codes %v, and the table has %v", made, severities)
+	}
 	want := findingstest.Findings()
 	for code := range want {
 		if told[code] != want[code] || made[code] != want[code] {
@@ -70,7 +66,7 @@ func TestCriticalFindingsHaveAnAlertAndAFix(t *testing.T) {
 	table, _, _ = strings.Cut(table, "\n## ")
 	// kafkaGrants runs only for administrators. Report is also the name of a type.
 	counted := literalsReachedFrom(t, "examine", "kafkaGrants", "Report")
-	for code, severity := range findingstest.Findings() {
+	for code, severity := range severities {
 		if severity != api.Critical {
 			continue
 		}

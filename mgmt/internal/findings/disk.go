@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/metrics"
 )
 
 // largestQueues is how many queues the finding disk-usage names.
@@ -15,7 +15,7 @@ const largestQueues = 3
 // diskUsage explains earlier findings of disk space. It names only queues of the reader's vhosts.
 func (d *doctor) diskUsage(vhosts []string) {
 	codes := []string{"disk-alarm", "disk-low", "cluster-disk-alarm", "journal-stalled", "compaction-behind"}
-	if !slices.ContainsFunc(d.list, func(f api.Finding) bool { return slices.Contains(codes, f.Code) }) {
+	if !slices.ContainsFunc(d.counts, func(f metrics.FindingCount) bool { return slices.Contains(codes, f.Code) }) {
 		return
 	}
 	j, _ := d.Broker.JournalStats()
@@ -26,7 +26,7 @@ func (d *doctor) diskUsage(vhosts []string) {
 	if names := d.largestOnDisk(vhosts); len(names) > 0 {
 		cause += " Largest queues: " + strings.Join(names, ", ") + "."
 	}
-	d.node(api.Note, "disk-usage", fmt.Sprintf("The journal uses %s of the disk.", bytesText(uint64(j.Bytes))), cause,
+	d.node("disk-usage", fmt.Sprintf("The journal uses %s of the disk.", bytesText(uint64(j.Bytes))), cause,
 		"Consume or purge the largest queues. The broker frees reclaimable space by itself, except during a backup.")
 }
 

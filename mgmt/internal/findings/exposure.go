@@ -55,7 +55,7 @@ func (d *doctor) exposure(p *auth.Permission, access *auth.Access, topics []*bro
 	}
 	guard := acls.Guard(p.User, &net.TCPAddr{IP: net.IPv4zero}) // only a Deny for all hosts closes the gap
 	var exposed []string
-	severity, code := api.Note, "kafka-partition-granted" // a grant on streams can be deliberate
+	code := "kafka-partition-granted" // a grant on streams can be deliberate
 	patterns := map[auth.Right]string{auth.Read: p.Read, auth.Write: p.Write, auth.Configure: p.Configure}
 	for _, right := range []auth.Right{auth.Read, auth.Write, auth.Configure} {
 		denies := strings.Contains(patterns[right], "(?!")
@@ -70,13 +70,13 @@ func (d *doctor) exposure(p *auth.Permission, access *auth.Access, topics []*bro
 			}
 			exposed = append(exposed, fmt.Sprintf("%s on '%s' through '%s'", right, t.Name, through))
 			if denies {
-				severity, code = api.Warning, "kafka-topic-exposed"
+				code = "kafka-topic-exposed"
 			}
 		}
 	}
 	if len(exposed) > 0 {
 		d.find(api.Finding{
-			Severity: severity, Code: code, Kind: "user", VHost: p.VHost, Name: p.User,
+			Code: code, Kind: "user", VHost: p.VHost, Name: p.User,
 			Summary: "Other protocols give the user access to Kafka topics that its patterns do not allow.",
 			Cause:   "They check the names of streams and exchanges, so the user has " + listNames(exposed),
 			Action:  "Give the user the tag kafka-only, or correct the patterns. If the access is intended, also allow the topic's name.",

@@ -67,8 +67,8 @@ func TestOversizedMessagesAreReplayedByTheirSourceQueue(t *testing.T) {
 	queue.VHost = "shop"
 	queue.Name = "new orders"
 	var got string
-	reportQueueFaults(broker.Faults{DeadLetterError: broker.OversizedError{}}, &queue, func(_, _, _, _, action string) {
-		got = action
+	reportQueueFaults(broker.Faults{DeadLetterError: broker.OversizedError{}}, &queue, func(_, _, _, action string, args ...any) {
+		got = rendered(action, args).Action
 	})
 	const want = `"firemq ctl replay --source-queue 'new orders' --vhost shop DEAD_LETTER_QUEUE"`
 	if !strings.Contains(got, want) {

@@ -19,13 +19,13 @@ func (d *doctor) federation(links Links, vhosts []string) {
 		}
 		if l.RefusedMessage != nil {
 			d.refusedMessage(l.RefusedMessage, api.Finding{
-				Severity: api.Warning, Code: "federation-message-refused", Kind: l.Type, VHost: l.VHost, Name: cmp.Or(l.Exchange, l.Queue),
+				Code: "federation-message-refused", Kind: l.Type, VHost: l.VHost, Name: cmp.Or(l.Exchange, l.Queue),
 				Summary: fmt.Sprintf("The federation link from upstream '%s' is blocked at one message.", l.Upstream),
 			})
 		}
 		if l.Error != "" {
 			d.find(api.Finding{
-				Severity: api.Warning, Code: "federation-link-failing", Kind: l.Type, VHost: l.VHost, Name: cmp.Or(l.Exchange, l.Queue),
+				Code: "federation-link-failing", Kind: l.Type, VHost: l.VHost, Name: cmp.Or(l.Exchange, l.Queue),
 				Summary: fmt.Sprintf("The federation link from upstream '%s' cannot forward messages.", l.Upstream),
 				Cause:   capital(strings.TrimSuffix(l.Error, ".")) + ".",
 				Action:  "Remove the cause or correct the upstream's definition. The link retries automatically.",
@@ -37,21 +37,20 @@ func (d *doctor) federation(links Links, vhosts []string) {
 			continue
 		}
 		cause := fmt.Sprintf("Its %s '%s' matches no upstream in the vhost.", m.Key, m.Value)
-		upstream := "NAME" // a pattern or a set does not name one
+		create := setUpstream.in(m.VHost).needs("NAME") // a pattern or a set does not name one
 		if m.Key == "federation-upstream" {
-			upstream = m.Value
+			create = setUpstream.in(m.VHost, m.Value)
 		}
 		if m.Upstream != "" {
-			upstream = m.Upstream
+			create = setUpstream.in(m.VHost, m.Upstream)
 			cause = fmt.Sprintf("Its upstream set '%s' lists the upstream '%s', which does not exist.", m.Value, m.Upstream)
 		}
 		d.find(api.Finding{
-			Severity: api.Warning, Code: "federation-upstream-missing", Kind: "policy", VHost: m.VHost, Name: m.Policy,
+			Code: "federation-upstream-missing", Kind: "policy", VHost: m.VHost, Name: m.Policy,
 			Summary: "The policy federates from an upstream that is not defined.",
 			Cause:   cause,
-			Action: fmt.Sprintf(`Create the upstream with "%s", or correct the policy or its upstream set.`,
-				ctlCommand("set-upstream", m.VHost, upstream, "DEFINITION")),
-		})
+			Action:  `Create the upstream with "%s", or correct the policy or its upstream set.`,
+		}, create.needs("DEFINITION"), policiesPage)
 	}
 }
 

@@ -4,7 +4,10 @@
 // The node's state arrives as values. Queues are viewed one at a time, so that a report needs no
 // copy of all of them.
 //
-// A finding reveals only what its reader may also see through the rest of the API.
+// A finding reveals only what its reader may also see through the rest of the API. That
+// includes its fixes.
+//
+// codes.go has the table of codes, and fixes.go the commands and pages that a finding can offer.
 package findings
 
 import (
@@ -14,6 +17,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/cluster/status"
 	"github.com/firemq/firemq/internal/linkdef"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/metrics"
 	"github.com/firemq/firemq/mgmt/internal/stats"
@@ -67,7 +71,7 @@ type Links interface {
 }
 
 // Report returns the findings that r may see, the most severe first.
-func (s *Source) Report(r *Reader, patience time.Duration, now time.Time) api.Report {
+func (s *Source) Report(r *Reader, patience time.Duration, now time.Time) ops.Report {
 	d := &doctor{Source: s, patience: patience, now: now, onlyUser: r.OnlyUser, administrator: r.Administrator}
 	if r.Links != nil {
 		d.shovels(r.Links, r.ShovelVHosts)
@@ -83,24 +87,12 @@ func (s *Source) Report(r *Reader, patience time.Duration, now time.Time) api.Re
 func (s *Source) Count(now time.Time) []metrics.FindingCount {
 	d := &doctor{Source: s, patience: patience, now: now}
 	d.examine(s.Broker.VHosts())
-	return d.counts()
+	return d.counts
 }
 
 // CountOnFollower covers only the data directory, because the leader reports the rest.
 func CountOnFollower(s Storage) []metrics.FindingCount {
 	d := &doctor{Source: &Source{Storage: s}}
 	d.dataDirectory()
-	return d.counts()
-}
-
-func (d *doctor) counts() (counts []metrics.FindingCount) {
-	index := map[string]int{}
-	for _, f := range d.list {
-		if _, known := index[f.Code]; !known {
-			index[f.Code] = len(counts)
-			counts = append(counts, metrics.FindingCount{Code: f.Code, Severity: f.Severity})
-		}
-		counts[index[f.Code]].Count++
-	}
-	return counts
+	return d.counts
 }

@@ -22,7 +22,7 @@ const maxThoroughMatches = 1 << 18
 type GrantCache struct {
 	mu    sync.Mutex
 	basis grantBasis // guarded by mu, like list
-	list  []api.Finding
+	list  []draft
 }
 
 // grantBasis changes with anything that the findings depend on.
@@ -52,7 +52,7 @@ func (d *doctor) kafkaGrants(vhosts []string) {
 	known.mu.Lock()
 	defer known.mu.Unlock()
 	if known.basis != basis {
-		fresh := &doctor{Source: d.Source}
+		fresh := &doctor{Source: d.Source, keepAll: true}
 		if d.ServesKafka { // a Deny applies without a listener too
 			fresh.topicGrants(vhost)
 			fresh.exposedTopics(vhost)
@@ -61,7 +61,9 @@ func (d *doctor) kafkaGrants(vhosts []string) {
 		fresh.groupGrants(vhost, groups)
 		known.basis, known.list = basis, fresh.list
 	}
-	d.list = append(d.list, known.list...)
+	for _, f := range known.list {
+		d.find(f.Finding, f.args...)
+	}
 }
 
 var groupSeed = maphash.MakeSeed()
@@ -109,7 +111,7 @@ func (d *doctor) topicGrant(g auth.Grant, access *auth.Access, topics []*broker.
 	}
 	if len(gained)+len(lost) > 0 {
 		d.find(api.Finding{
-			Severity: api.Warning, Code: "kafka-permission-changed", Kind: "user", VHost: g.VHost, Name: g.User,
+			Code: "kafka-permission-changed", Kind: "user", VHost: g.VHost, Name: g.User,
 			Summary: "The user's permissions cover other Kafka topics than before the upgrade.", Cause: cause,
 			Action: "Correct the patterns, or set the same permissions again to confirm them.",
 		})
@@ -133,7 +135,7 @@ func (d *doctor) groupGrants(vhost string, groups []kafka.Group) {
 		}
 		if len(lost) > 0 {
 			d.find(api.Finding{
-				Severity: api.Note, Code: "kafka-group-prefix-missing", Kind: "user", VHost: vhost, Name: p.User,
+				Code: "kafka-group-prefix-missing", Kind: "user", VHost: vhost, Name: p.User,
 				Summary: "The user cannot join Kafka groups that the read pattern names.",
 				Cause:   "kafka.permission_prefixes is on, and the pattern matches these groups only without the prefix: " + listNames(lost),
 				Action:  "If the user needs such a group, write it as " + kafka.GroupPrefix + "NAME in the pattern.",

@@ -48,7 +48,7 @@ func (d *doctor) kafkaTopic(t *broker.TopicDef) {
 	}
 	if len(offline) > 0 {
 		d.find(api.Finding{
-			Severity: api.Warning, Code: "kafka-partition-offline", Kind: "topic", VHost: t.VHost, Name: t.Name,
+			Code: "kafka-partition-offline", Kind: "topic", VHost: t.VHost, Name: t.Name,
 			Summary: "Kafka clients cannot use some partitions of the topic.",
 			Cause:   "These partitions have no stream, because it was deleted: " + listNames(offline),
 			Action:  "Declare the streams again, or delete the topic with a Kafka client.",
@@ -56,7 +56,7 @@ func (d *doctor) kafkaTopic(t *broker.TopicDef) {
 	}
 	if len(unbound) > 0 {
 		d.find(api.Finding{
-			Severity: api.Note, Code: "kafka-partition-unbound", Kind: "topic", VHost: t.VHost, Name: t.Name,
+			Code: "kafka-partition-unbound", Kind: "topic", VHost: t.VHost, Name: t.Name,
 			Summary: "The topic has partitions that its super stream lacks, so only Kafka clients use them.",
 			Cause:   "These partitions are not bound to the exchange: " + listNames(unbound),
 			Action:  "Bind each stream to the exchange, with the partition's number as the key and as x-stream-partition-order.",
@@ -83,11 +83,10 @@ func (d *doctor) kafkaTransactions(r *Reader) {
 				cause += " Consumers wait for it in these partitions: " + listNames(partitions)
 			}
 			d.find(api.Finding{
-				Severity: api.Warning, Code: "kafka-transaction-open", Kind: "transaction", VHost: vhost, Name: t.Name,
+				Code: "kafka-transaction-open", Kind: "transaction", VHost: vhost, Name: t.Name,
 				Summary: fmt.Sprintf("A Kafka transaction has been open for %d seconds.", t.Age/1000), Cause: cause,
-				Action: fmt.Sprintf(`Check whether its producer is hung. Restart the producer, or run "%s".`,
-					ctlCommand("abort-kafka-transaction", vhost, t.Name)),
-			})
+				Action: `Check whether its producer is hung. Restart the producer, or run "%s".`,
+			}, abortTransaction.in(vhost, t.Name))
 		}
 	}
 }
@@ -100,10 +99,10 @@ func (d *doctor) kafkaMemory(vhosts []string) {
 	if hub == nil || !exists || !slices.Contains(vhosts, vhost) {
 		return
 	}
-	report := func(u kafka.Usage, severity, code, noun, action string) {
+	report := func(u kafka.Usage, code, noun, action string) {
 		if percent := 100 * u.Bytes / hub.Limits().Memory; percent >= warningPercent {
 			d.find(api.Finding{
-				Severity: severity, Code: code, Kind: "vhost", VHost: vhost, Name: vhost,
+				Code: code, Kind: "vhost", VHost: vhost, Name: vhost,
 				Summary: fmt.Sprintf("Kafka %s use %d%% of their memory limit.", noun, percent),
 				Cause:   fmt.Sprintf("There are %d. At the limit, the broker deletes the longest-idle ones. It has deleted %d since its start.", u.Count, u.Evicted),
 				Action:  action + ", or raise kafka.coordinator_memory.",
@@ -111,8 +110,8 @@ func (d *doctor) kafkaMemory(vhosts []string) {
 		}
 	}
 	groups, ids := hub.Coordinator(vhost, state).Usage()
-	report(groups, api.Warning, "kafka-groups-near-limit", "consumer groups", "Delete unused groups, lower kafka.offset_expiry")
-	report(ids, api.Warning, "kafka-transactional-ids-near-limit", "transactional IDs", "Let producers reuse their IDs, lower kafka.transactional_id_expiry")
+	report(groups, "kafka-groups-near-limit", "consumer groups", "Delete unused groups, lower kafka.offset_expiry")
+	report(ids, "kafka-transactional-ids-near-limit", "transactional IDs", "Let producers reuse their IDs, lower kafka.transactional_id_expiry")
 }
 
 func listNames(names []string) string {

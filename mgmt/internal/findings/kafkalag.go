@@ -43,15 +43,17 @@ func (d *doctor) groupLag(g api.KafkaGroup) {
 		return
 	}
 	owner := "no consumer"
-	action := fmt.Sprintf(`Start the group's consumers. If the group is unused, run "%s".`, ctlCommand("delete-kafka-group", g.VHost, g.Name))
+	action := `Start the group's consumers. If the group is unused, run "%s".`
+	fixes := []any{deleteGroup.in(g.VHost, g.Name)}
 	if worst.Owner != nil {
 		owner = fmt.Sprintf("the consumer '%s' on %s", worst.Owner.ClientID, worst.Owner.Host)
 		action = "If the lag does not shrink, check whether that consumer is hung or fails to commit, or add consumers."
+		fixes = nil
 	}
 	d.find(api.Finding{
-		Severity: api.Warning, Code: "kafka-group-lagging", Kind: "group", VHost: g.VHost, Name: g.Name,
+		Code: "kafka-group-lagging", Kind: "group", VHost: g.VHost, Name: g.Name,
 		Summary: fmt.Sprintf("A Kafka consumer group is %d records behind.", g.Lag),
 		Cause:   fmt.Sprintf("The largest lag is %d, in partition %d of topic '%s', which has %s.", worst.Lag, worst.Partition, worst.Topic, owner),
 		Action:  action,
-	})
+	}, fixes...)
 }

@@ -38,7 +38,7 @@ func (d *doctor) offlineSession(v *broker.QueueView) (s metrics.MQTTOfflineQueue
 	return s, ok
 }
 
-func (d *doctor) offlineBacklog(s *metrics.MQTTOfflineQueue, v *broker.QueueView, found func(severity, code, summary, cause, action string)) {
+func (d *doctor) offlineBacklog(s *metrics.MQTTOfflineQueue, v *broker.QueueView, found reporter) {
 	if v.Ready < largeBacklog && v.ReadyBytes < largeBacklogBytes {
 		return
 	}
@@ -56,8 +56,8 @@ func (d *doctor) offlineBacklog(s *metrics.MQTTOfflineQueue, v *broker.QueueView
 		// The queue's name contains the client ID, so this reveals nothing more to other users.
 		cause = fmt.Sprintf("Client '%s' has been offline for %s. %s %s", s.ClientID, lasted(d.since(s.Disconnected)), cause, expiry)
 	}
-	found(api.Warning, "mqtt-offline-backlog", summary, cause,
-		"Reconnect the client. To bound such backlogs, set max-length or message-ttl in a policy for ^mqtt-, or lower mqtt.max_session_expiry.")
+	found("mqtt-offline-backlog", summary, cause,
+		"Reconnect the client. To bound such backlogs, set max-length or message-ttl in a policy for ^mqtt-, or lower mqtt.max_session_expiry.", policiesPage)
 }
 
 // mqttQuotas reports the quotas whose exhaustion makes the broker refuse MQTT clients or publishes.
@@ -72,21 +72,21 @@ func (d *doctor) mqttQuotas(vhosts []string) {
 		if !slices.Contains(vhosts, u.VHost) {
 			continue
 		}
-		found := func(severity, code, summary, cause, action string) {
-			d.find(api.Finding{Severity: severity, Code: code, Kind: "vhost", Name: u.VHost, Summary: summary, Cause: cause, Action: action})
+		found := func(code, summary, cause, action string, args ...any) {
+			d.find(api.Finding{Code: code, Kind: "vhost", Name: u.VHost, Summary: summary, Cause: cause, Action: action}, args...)
 		}
 		if nearLimit(u.RetainedBytes, u.MaxRetainedBytes) {
-			found(api.Warning, "mqtt-retained-near-limit", "Retained MQTT messages are close to the vhost's quota.",
+			found("mqtt-retained-near-limit", "Retained MQTT messages are close to the vhost's quota.",
 				retainedCause(u.RetainedBytes, u.MaxRetainedBytes), "Delete retained messages, or raise mqtt.max_retained.")
 		}
 		if nearLimit(int64(u.PersistentSessions), int64(u.MaxSessions)) {
-			found(api.Warning, "mqtt-sessions-near-limit", "Persistent MQTT sessions are close to the vhost's limit.",
+			found("mqtt-sessions-near-limit", "Persistent MQTT sessions are close to the vhost's limit.",
 				fmt.Sprintf("The vhost has %d of %d. The broker refuses new persistent sessions at the limit.", u.PersistentSessions, u.MaxSessions),
 				"Check for clients that use a new client ID for each connection. Lower mqtt.max_session_expiry, or raise mqtt.max_sessions.")
 		}
 	}
 	if nearLimit(total, totalLimit) {
-		d.node(api.Warning, "mqtt-retained-near-limit", "Retained MQTT messages are close to an eighth of the memory limit.",
+		d.node("mqtt-retained-near-limit", "Retained MQTT messages are close to an eighth of the memory limit.",
 			retainedCause(total, totalLimit), "Delete retained messages, or raise limits.memory.")
 	}
 }

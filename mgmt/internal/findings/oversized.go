@@ -24,7 +24,7 @@ func (d *doctor) oversized(q *broker.Queue, v *broker.QueueView) (blocks bool) {
 	}
 	message := fmt.Sprintf("The message %s %d needs %d bytes", position, o.Seq, o.Size)
 	f := api.Finding{
-		Severity: api.Warning, Code: "message-too-large", Kind: "queue", VHost: v.VHost, Name: v.Name,
+		Code: "message-too-large", Kind: "queue", VHost: v.VHost, Name: v.Name,
 		Summary: "A message is too large for a consumer.",
 		Cause:   fmt.Sprintf("%s, and the %s of %s is %d. The last attempt was %s ago.", message, o.Limit, client, o.Max, lasted(d.since(o.At))),
 		Action:  "Raise the client's size limit",
@@ -35,6 +35,7 @@ func (d *doctor) oversized(q *broker.Queue, v *broker.QueueView) (blocks bool) {
 	} else if o.Protocol == "FMQ1" {
 		f.Action = "Upgrade the client's SDK, or raise limits.frame"
 	}
+	var fixes []any
 	switch {
 	case o.Skipped && v.DeadLetters > 0:
 		f.Cause += " The broker skipped the message, as MQTT requires, and keeps it as a dead letter."
@@ -42,15 +43,18 @@ func (d *doctor) oversized(q *broker.Queue, v *broker.QueueView) (blocks bool) {
 	case o.Skipped:
 		f.Cause += " The broker rejected the message, as MQTT requires."
 		f.Action += ". To keep such messages, give the queue a dead-letter exchange with a policy, or set mqtt.keep_oversized."
+		fixes = []any{policiesPage}
 	case q.IsStream():
 		f.Action += fmt.Sprintf(". To skip the message, start the consumer at offset %d.", o.Seq+1)
 	default:
 		// Without the pause, a client that reconnects holds the message most of the time.
 		const parking = "too-large"
-		f.Action += fmt.Sprintf(`. To set the message aside, run "%s", "%s", "%s" and "%s".`,
-			ctlCommand("declare-queue", v.VHost, parking), ctlCommand("pause-queue", v.VHost, v.Name),
-			ctlCommand(fmt.Sprint("move --sequence ", o.Seq), v.VHost, v.Name, parking), ctlCommand("resume-queue", v.VHost, v.Name))
+		f.Action += `. To set the message aside, run "%s", "%s", "%s" and "%s".`
+		fixes = []any{
+			declareQueue.in(v.VHost, parking), pauseQueue.in(v.VHost, v.Name),
+			moveMessage.with(o.Seq).in(v.VHost, v.Name, parking), resumeQueue.in(v.VHost, v.Name),
+		}
 	}
-	d.find(f)
+	d.find(f, fixes...)
 	return !o.Skipped && o.Limit != ""
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/internal/monotonic"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/metrics"
 	"github.com/firemq/firemq/mgmt/internal/stats"
@@ -36,7 +37,11 @@ type doctor struct {
 	*Source
 	patience time.Duration
 	now      time.Time
-	list     []api.Finding
+
+	list    []draft // at most maxFindings of each code, unless keepAll is set
+	keepAll bool
+	counts  []metrics.FindingCount // of all findings, like total
+	total   int
 
 	onlyUser      string // the reader sees only this user's connections; empty: all connections
 	administrator bool   // the reader may see permissions
@@ -81,28 +86,51 @@ func (d *doctor) examine(vhosts []string) {
 	d.connections(vhosts)
 }
 
-func (d *doctor) report(vhosts []string) api.Report {
+func (d *doctor) report(vhosts []string) ops.Report {
 	d.examine(vhosts)
+	return d.result()
+}
+
+func (d *doctor) result() ops.Report {
 	rank := map[string]int{api.Critical: 0, api.Warning: 1, api.Note: 2}
-	slices.SortStableFunc(d.list, func(a, b api.Finding) int { return cmp.Compare(rank[a.Severity], rank[b.Severity]) })
-	r := api.Report{Status: "ok", Findings: []api.Finding{}}
+	slices.SortStableFunc(d.list, func(a, b draft) int { return cmp.Compare(rank[a.Severity], rank[b.Severity]) })
+	r := ops.Report{Status: "ok", Findings: []ops.Finding{}}
+	for _, f := range d.list[:min(len(d.list), maxFindings)] {
+		r.Findings = append(r.Findings, f.render())
+	}
 	if len(d.list) > 0 {
 		r.Status = d.list[0].Severity
-		n := min(len(d.list), maxFindings)
-		r.Findings, r.LeftOut = d.list[:n], len(d.list)-n
+		r.LeftOut = d.total - len(r.Findings)
 	}
 	return r
 }
 
-func (d *doctor) find(f api.Finding) { d.list = append(d.list, f) }
+// find adds a finding with the severity of its code. f.Action is a format for args; see draft.
+func (d *doctor) find(f api.Finding, args ...any) {
+	i := slices.IndexFunc(d.counts, func(c metrics.FindingCount) bool { return c.Code == f.Code })
+	if i < 0 {
+		i = len(d.counts)
+		d.counts = append(d.counts, metrics.FindingCount{Code: f.Code, Severity: severities[f.Code]})
+	}
+	d.counts[i].Count++
+	d.total++
+	// The sort is stable, so only the first findings of a code can enter the report.
+	if d.counts[i].Count <= maxFindings || d.keepAll {
+		f.Severity = d.counts[i].Severity
+		d.list = append(d.list, draft{f, args})
+	}
+}
 
-func (d *doctor) node(severity, code, summary, cause, action string) {
-	d.find(api.Finding{Severity: severity, Code: code, Kind: "node", Name: d.Node, Summary: summary, Cause: cause, Action: action})
+// reporter calls find for one object.
+type reporter func(code, summary, cause, action string, args ...any)
+
+func (d *doctor) node(code, summary, cause, action string, args ...any) {
+	d.find(api.Finding{Code: code, Kind: "node", Name: d.Node, Summary: summary, Cause: cause, Action: action}, args...)
 }
 
 func (d *doctor) backends() {
 	if names := d.FailingBackends; names != nil {
-		d.node(api.Warning, "auth-backend-failing", "An authentication backend is failing, so its users are refused.",
+		d.node("auth-backend-failing", "An authentication backend is failing, so its users are refused.",
 			fmt.Sprintf("The last request failed for: %s.", strings.Join(names, ", ")),
 			"Search the broker log for \"backend failed\", which names the cause.")
 	}
@@ -128,36 +156,36 @@ func (d *doctor) resources(m stats.Machine) {
 		if m.MemoryLimit == 0 {
 			limit = "and no limit is set"
 		}
-		d.node(api.Critical, "memory-alarm", "The memory alarm is active, so publishers are blocked.",
+		d.node("memory-alarm", "The memory alarm is active, so publishers are blocked.",
 			fmt.Sprintf("The broker uses %s of memory, %s. %s", bytesText(m.AlarmUsed()), limit, publishers(m.MemoryLimit > 0 && m.AlarmUsed() >= m.MemoryLimit)),
-			"Run \"firemq ctl memory\" for a breakdown. Consume or purge long queues, close idle connections, or raise limits.memory.")
+			"Run \"%s\" for a breakdown. Consume or purge long queues, close idle connections, or raise limits.memory.", showMemory, longestQueuesPage)
 	}
 	switch {
 	case m.InodeAlarm:
-		d.node(api.Critical, "disk-alarm", "The disk alarm is active, so publishers are blocked.", fewInodes(m.InodesFree), freeInodes)
+		d.node("disk-alarm", "The disk alarm is active, so publishers are blocked.", fewInodes(m.InodesFree), freeInodes)
 	case m.DiskAlarm:
-		d.node(api.Critical, "disk-alarm", "The disk alarm is active, so publishers are blocked.",
+		d.node("disk-alarm", "The disk alarm is active, so publishers are blocked.",
 			fmt.Sprintf("%s is free on the data disk, and the minimum is %s. %s", bytesText(m.DiskUsable()), bytesText(m.DiskLimit), publishers(m.DiskUsable() <= m.DiskLimit)),
-			"Free or add disk space, or consume or purge long queues.")
+			"Free or add disk space, or consume or purge long queues.", longestQueuesPage)
 	case m.DiskLimit > 0 && m.DiskUsable() < m.DiskLimit+m.DiskLimit/4:
-		d.node(api.Warning, "disk-low", "The disk is nearly full.",
+		d.node("disk-low", "The disk is nearly full.",
 			fmt.Sprintf("%s is free on the data disk. Below %s the broker blocks publishers.", bytesText(m.DiskUsable()), bytesText(m.DiskLimit)),
-			"Free or add disk space, or consume or purge long queues.")
+			"Free or add disk space, or consume or purge long queues.", longestQueuesPage)
 	}
 	if d.Suspended {
-		d.node(api.Warning, "listeners-suspended", "No clients can connect.",
+		d.node("listeners-suspended", "No clients can connect.",
 			"Client listeners were suspended, for example by rabbitmqctl stop_app or rabbitmq-upgrade drain.",
-			"After maintenance, run rabbitmqctl start_app or rabbitmq-upgrade revive.")
+			"After maintenance, run %s or %s.", startApp.linked(), revive.linked())
 	}
 	if d.ConnectionsFull {
-		d.node(api.Warning, "connections-at-limit", "No more clients can connect.",
+		d.node("connections-at-limit", "No more clients can connect.",
 			fmt.Sprintf("There are %s, the maximum that limits.connections allows.", count(d.Connections, "connection", "connections")),
-			"Run \"firemq ctl list connections\" to find connection leaks, or raise limits.connections.")
+			"Run \"%s\" to find connection leaks, or raise limits.connections.", listConnections)
 	}
 	if !m.MemoryAlarm && m.MemoryLimit > 0 && m.AlarmUsed() > m.MemoryLimit/10*9 {
-		d.node(api.Warning, "memory-low", "The broker is close to its memory limit.",
+		d.node("memory-low", "The broker is close to its memory limit.",
 			fmt.Sprintf("It uses %s of %s. The broker blocks publishers at the limit.", bytesText(m.AlarmUsed()), bytesText(m.MemoryLimit)),
-			"Run \"firemq ctl memory\" for a breakdown, or raise limits.memory.")
+			"Run \"%s\" for a breakdown, or raise limits.memory.", showMemory)
 	}
 }
 
@@ -172,14 +200,14 @@ func (d *doctor) journal() {
 	}
 	switch {
 	case j.Failed:
-		d.node(api.Critical, "journal-failed", "The journal failed, so the broker cannot confirm publishes.",
+		d.node("journal-failed", "The journal failed, so the broker cannot confirm publishes.",
 			"A write or fsync failed. The broker log contains the error.", "Replace or repair the disk, then restart the broker.")
 	case j.Stalled:
-		d.node(api.Critical, "journal-stalled", "The journal is out of disk space, so publishers are blocked.",
-			"The disk is full, except for the space reserved for consumers.", "Free or add disk space, or consume or purge long queues.")
+		d.node("journal-stalled", "The journal is out of disk space, so publishers are blocked.",
+			"The disk is full, except for the space reserved for consumers.", "Free or add disk space, or consume or purge long queues.", longestQueuesPage)
 	}
 	if want := 2 * j.LiveSize; j.Bytes > want+compactionBehind {
-		d.node(api.Warning, "compaction-behind", "The journal uses more disk space than expected.",
+		d.node("compaction-behind", "The journal uses more disk space than expected.",
 			fmt.Sprintf("It uses %s for %s of live messages. A backup keeps old segments, or compaction is lagging or lacks disk space.",
 				bytesText(uint64(j.Bytes)), bytesText(uint64(j.LiveSize))),
 			"If this persists for more than a minute, check the broker log for journal errors, and check free disk space.")
@@ -201,28 +229,28 @@ func (d *doctor) queues(vhost string, applied map[*policy.Policy]bool) {
 
 func (d *doctor) exchange(x *broker.ExchangeView) {
 	name := cmp.Or(x.Name, "amq.default")
-	found := func(severity, code, summary, cause, action string) {
-		d.find(api.Finding{Severity: severity, Code: code, Kind: "exchange", VHost: x.VHost, Name: name, Summary: summary, Cause: cause, Action: action})
+	found := func(code, summary, cause, action string, args ...any) {
+		d.find(api.Finding{Code: code, Kind: "exchange", VHost: x.VHost, Name: name, Summary: summary, Cause: cause, Action: action}, args...)
 	}
 	if x.Alternate != "" {
 		if _, ok := d.Broker.Exchange(x.VHost, x.Alternate); !ok {
-			found(api.Warning, "alternate-exchange-missing", "Unroutable messages published to this exchange are lost.",
+			found("alternate-exchange-missing", "Unroutable messages published to this exchange are lost.",
 				fmt.Sprintf("Its alternate exchange '%s' does not exist.", x.Alternate),
-				"Declare that exchange and bind a queue to it, or correct the exchange's argument or policy.")
+				"Declare that exchange and bind a queue to it, or correct the exchange's argument or policy.", exchangesPage, policiesPage)
 		}
 	}
 	reportHeld(d.Broker.Held(x.VHost, x.Name), found)
 	in, out, window := d.Sampler.Routed(x.Stats, monotonic.MillisAt(d.now))
 	if in > 0 && out == 0 && window >= d.patience/2 && x.Name != broker.TraceExchange {
-		found(api.Note, "nothing-routed", "No message published to this exchange reaches a queue.",
+		found("nothing-routed", "No message published to this exchange reaches a queue.",
 			fmt.Sprintf("%s in %s, and no binding matched.", count(int(in), "message was published", "messages were published"), lasted(window)),
-			"Run \"firemq ctl list bindings\" and compare the publisher's routing keys. Publish with the mandatory flag to have unroutable messages returned.")
+			"Run \"%s\" and compare the publisher's routing keys. Publish with the mandatory flag to have unroutable messages returned.", listBindings.in(x.VHost))
 	}
 }
 
 func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
-	found := func(severity, code, summary, cause, action string) {
-		d.find(api.Finding{Severity: severity, Code: code, Kind: "queue", VHost: v.VHost, Name: v.Name, Summary: summary, Cause: cause, Action: action})
+	found := func(code, summary, cause, action string, args ...any) {
+		d.find(api.Finding{Code: code, Kind: "queue", VHost: v.VHost, Name: v.Name, Summary: summary, Cause: cause, Action: action}, args...)
 	}
 	reportQueueFaults(q.Faults(), v, found)
 	obstructed := d.oversized(q, v)
@@ -240,28 +268,28 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 	}
 	switch c.DeadLetters {
 	case broker.DeadLettersMissing:
-		found(api.Warning, "dead-letter-exchange-missing", "Messages dead-lettered from this queue are lost.",
+		found("dead-letter-exchange-missing", "Messages dead-lettered from this queue are lost.",
 			fmt.Sprintf("Its dead-letter exchange '%s' does not exist.", exchange),
-			"Declare that exchange and bind a queue to it, or correct the queue's argument or policy.")
+			"Declare that exchange and bind a queue to it, or correct the queue's argument or policy.", exchangesPage, policiesPage)
 	case broker.DeadLettersNoTarget:
-		found(api.Warning, "dead-letters-unroutable", "Messages dead-lettered from this queue are lost.",
+		found("dead-letters-unroutable", "Messages dead-lettered from this queue are lost.",
 			fmt.Sprintf("Nothing is bound to its dead-letter exchange '%s', or the queue named by its dead-letter routing key does not exist.", exchange),
-			"Bind a queue to the exchange, or declare the queue that the routing key names.")
+			"Bind a queue to the exchange, or declare the queue that the routing key names.", exchangesPage)
 	}
 	switch {
 	case c.Rejecting:
-		found(api.Warning, "queue-full", "The queue is full and rejects new messages.",
+		found("queue-full", "The queue is full and rejects new messages.",
 			fmt.Sprintf("It holds %s, at its limit, and x-overflow rejects publishes.", count(v.Ready+v.Delayed+v.DeadLetters, "message", "messages")),
-			"Add consumers, purge the queue, or raise max-length or max-length-bytes.")
+			"Add consumers, purge the queue, or raise max-length or max-length-bytes.", policiesPage)
 	case c.Dropping && v.Ready > 0:
-		found(api.Note, "queue-at-limit", "The queue is at its length limit and drops its oldest messages.",
+		found("queue-at-limit", "The queue is at its length limit and drops its oldest messages.",
 			fmt.Sprintf("It holds %s, and x-overflow is drop-head.", count(v.Ready, "message", "messages")),
-			"To avoid message loss, add consumers, raise the limit, or set x-overflow to reject-publish.")
+			"To avoid message loss, add consumers, raise the limit, or set x-overflow to reject-publish.", policiesPage)
 	}
 	if q.Paused() { // the remaining findings would blame the consumers
-		found(api.Warning, "queue-paused", "The queue is paused and delivers no messages.",
+		found("queue-paused", "The queue is paused and delivers no messages.",
 			fmt.Sprintf("It has %s. Expiry and length limits still apply.", count(v.Ready, "ready message", "ready messages")),
-			fmt.Sprintf(`When its consumers can continue, run "%s".`, ctlCommand("resume-queue", v.VHost, v.Name)))
+			`When its consumers can continue, run "%s".`, resumeQueue.in(v.VHost, v.Name))
 		return
 	}
 	if obstructed { // likewise
@@ -293,21 +321,21 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 	neverConsumed := counts.Consumers == 0 && counts.Stats.Deliver+counts.Stats.DeliverNoAck == 0
 	switch {
 	case abandonedLinkQueue(v):
-		found(api.Warning, "link-queue-without-consumer", "The queue collects messages for a federation link that is not connected.", waits,
+		found("link-queue-without-consumer", "The queue collects messages for a federation link that is not connected.", waits,
 			"Check the link on the downstream that the queue's name shows. If that link was removed or has another upstream, delete the queue.")
 	case head.Origin != broker.OriginPublished && neverConsumed:
-		found(api.Note, "messages-without-consumer", "The queue holds dead letters.", waits,
-			fmt.Sprintf(`Group them by cause with "%s". Replay a group after you have fixed its cause.`, ctlCommand("dead-letters", v.VHost, v.Name)))
+		found("messages-without-consumer", "The queue holds dead letters.", waits,
+			`Group them by cause with "%s". Replay a group after you have fixed its cause.`, groupDeadLetters.in(v.VHost, v.Name))
 	case v.QueueCounts.Consumers == 0 && growing:
-		found(api.Warning, "queue-without-consumer", "The queue is growing and has no consumer.",
+		found("queue-without-consumer", "The queue is growing and has no consumer.",
 			fmt.Sprintf("%s It grew by %d in %s.", waits, by.Grown, lasted(window)),
-			"Start the consumer, or check why it disconnected. If the messages are not needed, remove the queue's bindings or set a length limit or TTL.")
+			"Start the consumer, or check why it disconnected. If the messages are not needed, remove the queue's bindings or set a length limit or TTL.", policiesPage)
 	case v.QueueCounts.Consumers == 0:
-		found(api.Note, "messages-without-consumer", "The queue has messages and no consumer.", waits,
-			fmt.Sprintf(`Start a consumer, or inspect the messages with "%s" and purge the queue if they are not needed.`,
-				ctlCommand("browse", v.VHost, v.Name)))
+		found("messages-without-consumer", "The queue has messages and no consumer.", waits,
+			`Start a consumer, or inspect the messages with "%s" and purge the queue if they are not needed.`,
+			browse.in(v.VHost, v.Name))
 	case by.Delivered > 0 && growing && progress.Idle <= window:
-		found(api.Warning, "consumers-too-slow", "The queue is growing because its consumers are slower than its publishers.",
+		found("consumers-too-slow", "The queue is growing because its consumers are slower than its publishers.",
 			fmt.Sprintf("%s In %s, %d messages were published and %d delivered.", waits, lasted(window), by.Published, by.Delivered),
 			"Add consumers or speed up processing. Raise the prefetch count if network latency limits the consumers.")
 	case by.Delivered > 0:
@@ -320,10 +348,10 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 		if v.ActiveTag != "" {
 			who = "The single active consumer '" + v.ActiveTag + "' does not read"
 		}
-		found(api.Warning, "consumers-do-not-read", "Consumers are not receiving the queue's messages.",
+		found("consumers-do-not-read", "Consumers are not receiving the queue's messages.",
 			fmt.Sprintf("%s %s from the socket, or granted no credit.", waits, who),
-			fmt.Sprintf(`Find the client with "%s", and check whether it is hung. Closing its connection requeues its unacknowledged messages.`,
-				ctlCommand("list consumers", v.VHost)))
+			`Find the client with "%s", and check whether it is hung. Closing its connection requeues its unacknowledged messages.`,
+			listConsumers.in(v.VHost))
 	}
 }
 
@@ -343,11 +371,11 @@ func (d *doctor) policies(vhosts []string, applied map[*policy.Policy]bool) {
 			kind = "operator policy"
 		}
 		d.find(api.Finding{
-			Severity: api.Note, Code: "policy-without-effect", Kind: kind, VHost: p.VHost, Name: p.Name,
+			Code: "policy-without-effect", Kind: kind, VHost: p.VHost, Name: p.Name,
 			Summary: "The policy has no effect.",
 			Cause:   fmt.Sprintf("No queue or exchange matches its pattern %s, or each match has another policy. Only one policy applies.", p.Pattern),
 			Action:  "Correct the pattern, \"apply-to\" or priority, or delete the policy. Ignore this finding if matching objects will be declared later.",
-		})
+		}, policiesPage)
 	}
 }
 
@@ -371,17 +399,18 @@ func (d *doctor) consumers(vhosts []string) {
 			Kind: "queue", VHost: h.VHost, Name: h.Queue,
 			Cause: fmt.Sprintf("%s, user %s, channel %d of connection %s, has %s unacknowledged; the oldest was delivered %s ago (delivery tag %d).",
 				capital(who), h.User, h.Channel, connectionName(h.Connection), count(h.Unacked, "message", "messages"), lasted(held), h.Tag),
-			Action: fmt.Sprintf(`Check the client, and list its messages with "%s". Closing its connection with "%s" requeues them.`,
-				ctlCommand("unacked", h.VHost, h.Queue), ctlCommand("close-connection", "/", h.Connection.Name)),
+			Action: `Check the client, and list its messages with "%s". Closing its connection with "%s" requeues them.`,
 		}
+		fixes := []any{listUnacked.in(h.VHost, h.Queue), closeConnection.of(h.Connection.Name)}
 		if !d.sees(h.User) {
 			f.Cause = fmt.Sprintf("Another user's client has %s unacknowledged; the oldest was delivered %s ago.",
 				count(h.Unacked, "message", "messages"), lasted(held))
 			f.Action = "Ask a user with the monitoring or administrator tag to identify the client."
+			fixes = nil
 		}
 		switch {
 		case h.Full && ready > 0 && silent >= d.patience && !q.IsStream(): // streamConsumers judges those by their lag
-			f.Severity, f.Code = api.Warning, "consumer-stuck"
+			f.Code = "consumer-stuck"
 			v := q.View()
 			switch others := count(v.QueueCounts.Consumers-1, "other consumer waits", "other consumers wait"); {
 			case h.Consumer != "" && h.Consumer == v.ExclusiveTag:
@@ -392,19 +421,19 @@ func (d *doctor) consumers(vhosts []string) {
 			f.Summary = fmt.Sprintf("A consumer at its prefetch limit has not acknowledged for %s, and %s.", lasted(silent), count(ready, "message is waiting", "messages are waiting"))
 		case h.Unlimited:
 			// It never becomes full, so its backlog is unacknowledged instead of ready.
-			f.Severity, f.Code = api.Warning, "consumer-without-prefetch"
+			f.Code = "consumer-without-prefetch"
 			f.Summary = fmt.Sprintf("A consumer without a prefetch limit has left a message unacknowledged for %s.", lasted(held))
 			f.Action = "Make the consumer acknowledge every message and set a prefetch count. " + f.Action
 		case h.Consumer != "" && silent >= max(d.patience, stalledLong) && !q.IsStream():
-			f.Severity, f.Code = api.Warning, "consumer-stuck"
+			f.Code = "consumer-stuck"
 			f.Summary = fmt.Sprintf("A consumer has not acknowledged for %s.", lasted(silent))
 		case held >= unackedLong:
-			f.Severity, f.Code = api.Note, "unacked-for-long"
+			f.Code = "unacked-for-long"
 			f.Summary = fmt.Sprintf("A message has been unacknowledged for %s.", lasted(held))
 		default:
 			continue
 		}
-		d.find(f)
+		d.find(f, fixes...)
 	}
 }
 
@@ -417,16 +446,19 @@ func (d *doctor) connections(vhosts []string) {
 		}
 		cause, action := "The journal write buffer is full because the disk cannot keep up with publishers.",
 			"Check the journal and disk metrics. Use a faster disk, or publish fewer, larger messages."
+		var fixes []any
 		switch {
 		case j.Stalled:
 			cause, action = "The disk is full, except for the space reserved for consumers.", "Free or add disk space, or consume or purge long queues."
+			fixes = []any{longestQueuesPage}
 		case c.Reason&broker.PauseGrowth != 0:
 			cause, action = "Publishers fill memory faster than the broker can free it.", "Consume or purge long queues, publish more slowly, or raise limits.memory."
+			fixes = []any{longestQueuesPage}
 		}
 		d.find(api.Finding{
-			Severity: api.Warning, Code: "connection-in-flow", Kind: "connection", VHost: c.VHost, Name: c.Name,
+			Code: "connection-in-flow", Kind: "connection", VHost: c.VHost, Name: c.Name,
 			Summary: fmt.Sprintf("A publisher has been throttled for %s.", lasted(c.For)), Cause: cause, Action: action,
-		})
+		}, fixes...)
 	}
 }
 
@@ -463,9 +495,9 @@ func capital(s string) string {
 	return string(unicode.ToUpper(first)) + s[size:]
 }
 
-func reportHeld(h broker.Held, found func(severity, code, summary, cause, action string)) {
+func reportHeld(h broker.Held, found reporter) {
 	if h.BlockedBy != nil {
-		found(api.Warning, "delayed-messages-blocked", "The exchange cannot route delayed messages that are due.",
+		found("delayed-messages-blocked", "The exchange cannot route delayed messages that are due.",
 			fmt.Sprintf("It keeps %s for a retry. The last attempt failed: %v.", count(h.Blocked, "message", "messages"), h.BlockedBy),
 			"Consume from the full queue, or free disk space.")
 	}

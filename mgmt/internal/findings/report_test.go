@@ -2,6 +2,7 @@ package findings
 
 import (
 	"context"
+	"fmt"
 	"net"
 	"slices"
 	"strings"
@@ -14,13 +15,21 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/findings/findingstest"
 	"github.com/firemq/firemq/mgmt/internal/stats"
 )
 
-var CheckFinding = findingstest.CheckFinding
+func CheckFinding(t *testing.T, r ops.Report, key, name string) {
+	t.Helper()
+	var plain api.Report
+	for _, f := range r.Findings {
+		plain.Findings = append(plain.Findings, f.Finding)
+	}
+	findingstest.CheckFinding(t, plain, key, name)
+}
 
 // discard is the sink of a channel whose output no test reads.
 type discard struct{}
@@ -132,7 +141,7 @@ func (s *Source) finding(t *testing.T, key, name string) {
 	defer cancel()
 	for {
 		r := s.report([]string{"/"}, 0, time.Now())
-		if ctx.Err() != nil || slices.ContainsFunc(r.Findings, func(f api.Finding) bool { return f.Code == code && f.Name == name }) {
+		if ctx.Err() != nil || slices.ContainsFunc(r.Findings, func(f ops.Finding) bool { return f.Code == code && f.Name == name }) {
 			CheckFinding(t, r, key, name)
 			return
 		}
@@ -446,12 +455,33 @@ func TestReportOverTime(t *testing.T) {
 			t.Errorf("%s: %s", f.Code, f.Cause)
 		}
 	}
-	if got := s.report(nil, time.Minute, now); got.Status != api.Critical || slices.ContainsFunc(got.Findings, func(f api.Finding) bool { return f.Kind != "node" }) {
+	if got := s.report(nil, time.Minute, now); got.Status != api.Critical || slices.ContainsFunc(got.Findings, func(f ops.Finding) bool { return f.Kind != "node" }) {
 		t.Errorf("without vhosts: %+v", got)
 	}
 }
 
+func TestLongReportKeepsItsOrderAndCountsTheRest(t *testing.T) {
+	d := &doctor{}
+	for i := range 2 * maxFindings {
+		d.find(api.Finding{Code: "queue-at-limit"})
+		d.find(api.Finding{Code: "queue-full", Name: fmt.Sprint(i)})
+	}
+	d.find(api.Finding{Code: "messages-corrupt"})
+	r := d.result()
+	if r.Status != api.Critical || len(r.Findings) != maxFindings || r.LeftOut != 3*maxFindings+1 {
+		t.Fatalf("the report is %s, has %d findings and omits %d", r.Status, len(r.Findings), r.LeftOut)
+	}
+	for i, f := range r.Findings[1:] {
+		if f.Name != fmt.Sprint(i) {
+			t.Fatalf("warning %d is %+v", i, f)
+		}
+	}
+	if d.counts[0].Count != 2*maxFindings || len(d.list) != 2*maxFindings+1 {
+		t.Errorf("%d findings are kept, and the counts are %+v", len(d.list), d.counts)
+	}
+}
+
 // report is the health report as an administrator sees it.
-func (s *Source) report(vhosts []string, patience time.Duration, now time.Time) api.Report {
+func (s *Source) report(vhosts []string, patience time.Duration, now time.Time) ops.Report {
 	return s.Report(&Reader{VHosts: vhosts}, patience, now)
 }

@@ -23,23 +23,26 @@ func (d *doctor) requeues(v *broker.QueueView, p broker.Progress, by stats.Chang
 	if blocks {
 		summary = "Messages are redelivered repeatedly, and none leaves the queue."
 	}
+	action, args := poisonFix(v, p.Seq)
 	d.find(api.Finding{
-		Severity: api.Warning, Code: "redelivered-without-end", Kind: "queue", VHost: v.VHost, Name: v.Name, Summary: summary,
+		Code: "redelivered-without-end", Kind: "queue", VHost: v.VHost, Name: v.Name, Summary: summary,
 		Cause: fmt.Sprintf("The message with sequence number %d has been requeued %s. Consumers return it, or disconnect before acknowledging.",
 			p.Seq, count(int(p.Requeues), "time", "times")),
-		Action: poisonFix(v, p.Seq),
-	})
+		Action: action,
+	}, args...)
 	return blocks
 }
 
-func poisonFix(v *broker.QueueView, seq uint64) string {
+func poisonFix(v *broker.QueueView, seq uint64) (action string, args []any) {
 	policy := "a policy"
 	if v.User != nil { // a second policy would have no effect, or replace this one
 		policy = fmt.Sprintf("the queue's policy '%s'", v.User.Name)
 	}
 	// A consumer holds the message most of the time, and only a ready message can be deleted.
-	return fmt.Sprintf(`Check the consumers for errors. Set delivery-limit and a dead-letter exchange in %s. `+
-		`To discard the message instead, run "%s", and wait until "%s" omits the message. Then run "%s" and "%s".`,
-		policy, ctlCommand("pause-queue", v.VHost, v.Name), ctlCommand("unacked", v.VHost, v.Name),
-		ctlCommand(fmt.Sprint("delete-messages --sequence ", seq), v.VHost, v.Name), ctlCommand("resume-queue", v.VHost, v.Name))
+	action = `Check the consumers for errors. Set delivery-limit and a dead-letter exchange in %s. ` +
+		`To discard the message instead, run "%s", and wait until "%s" omits the message. Then run "%s" and "%s".`
+	return action, []any{
+		policy, pauseQueue.in(v.VHost, v.Name), listUnacked.in(v.VHost, v.Name),
+		deleteMessage.with(seq).in(v.VHost, v.Name), resumeQueue.in(v.VHost, v.Name), policiesPage,
+	}
 }

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/internal/vfs"
-	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/stats"
 )
 
@@ -30,7 +30,7 @@ func TestFindingsNearTheLimits(t *testing.T) {
 		d := &doctor{Source: s}
 		d.resources(c.reading)
 		if c.want != "" {
-			CheckFinding(t, api.Report{Findings: d.list}, c.want, s.Node)
+			CheckFinding(t, d.result(), c.want, s.Node)
 		} else if len(d.list) > 0 {
 			t.Errorf("the reading %+v has the findings %+v", c.reading, d.list)
 		}
@@ -45,11 +45,11 @@ func TestDiskUsageNamesTheLargestVisibleQueues(t *testing.T) {
 		p.publish(name, size)
 	}
 	p.declare("empty")
-	report := func(reading stats.Machine, vhosts ...string) api.Report {
+	report := func(reading stats.Machine, vhosts ...string) ops.Report {
 		d := &doctor{Source: s}
 		d.resources(reading)
 		d.diskUsage(vhosts)
-		return api.Report{Findings: d.list}
+		return d.result()
 	}
 	low := stats.Machine{DiskLimit: 1000, DiskFree: 1100}
 	CheckFinding(t, report(low, "/"), "disk-usage", s.Node)

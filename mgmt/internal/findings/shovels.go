@@ -16,17 +16,18 @@ func (d *doctor) shovels(links Links, vhosts []string) {
 		}
 		if s.RefusedMessage != nil {
 			d.refusedMessage(s.RefusedMessage, api.Finding{
-				Severity: api.Warning, Code: "shovel-message-refused", Kind: "shovel", VHost: s.VHost, Name: s.Name,
+				Code: "shovel-message-refused", Kind: "shovel", VHost: s.VHost, Name: s.Name,
 				Summary: "The shovel is blocked at one message.",
 			})
 		}
 		if s.Reason != "" {
+			action, fixes := shovelAction(&s)
 			d.find(api.Finding{
-				Severity: api.Warning, Code: "shovel-failing", Kind: "shovel", VHost: s.VHost, Name: s.Name,
+				Code: "shovel-failing", Kind: "shovel", VHost: s.VHost, Name: s.Name,
 				Summary: "The shovel cannot forward messages.",
 				Cause:   capital(strings.TrimSuffix(s.Reason, ".")) + ".",
-				Action:  shovelAction(&s),
-			})
+				Action:  action,
+			}, fixes...)
 		}
 	}
 }
@@ -35,22 +36,21 @@ func (d *doctor) shovels(links Links, vhosts []string) {
 func (d *doctor) refusedMessage(m *api.RefusedMessage, f api.Finding) {
 	f.Cause = fmt.Sprintf("The destination has repeatedly refused a message of %s.", count(m.Size, "byte", "bytes"))
 	f.Action = "If the destination is only full or lacks a binding, correct that, and the link continues. " +
-		fmt.Sprintf(`If it will never accept this message, run "firemq ctl set-aside %s". `, m.ID)
-	if m.DiscardWarning == "" {
-		f.Action += "The source dead-letters the message."
-	} else {
-		f.Action += "This needs --discard: " + m.DiscardWarning + "."
+		`If it will never accept this message, run "%s". %s`
+	effect := "The source dead-letters the message."
+	if m.DiscardWarning != "" {
+		effect = "This needs --discard: " + m.DiscardWarning + "."
 	}
-	d.find(f)
+	d.find(f, setAside.of(m.ID), effect)
 }
 
-func shovelAction(s *api.Shovel) string {
+func shovelAction(s *api.Shovel) (action string, fixes []any) {
 	switch {
 	case s.State == "terminated" && s.Type == "static":
-		return "Repair the endpoint or correct the configuration. The shovel does not retry, so then restart the broker."
+		return "Repair the endpoint or correct the configuration. The shovel does not retry, so then restart the broker.", nil
 	case s.State == "terminated":
-		return fmt.Sprintf(`Repair the endpoint or correct the definition. The shovel does not retry, so then run "%s".`,
-			ctlCommand("restart-shovel", s.VHost, s.Name))
+		return `Repair the endpoint or correct the definition. The shovel does not retry, so then run "%s".`,
+			[]any{restartShovel.in(s.VHost, s.Name)}
 	}
-	return "Repair the endpoint or correct the definition. The shovel retries automatically."
+	return "Repair the endpoint or correct the definition. The shovel retries automatically.", nil
 }

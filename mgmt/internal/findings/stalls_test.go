@@ -16,8 +16,8 @@ import (
 
 func TestPoisonFixNamesThePolicyThatApplies(t *testing.T) {
 	var v broker.QueueView
-	v.User = &policy.Policy{Name: "cap"}
-	if fix := poisonFix(&v, 1); !strings.Contains(fix, "in the queue's policy 'cap'.") {
+	v.User = &policy.Policy{Name: "cap %s"}
+	if fix := rendered(poisonFix(&v, 1)).Action; !strings.Contains(fix, "in the queue's policy 'cap %s'.") {
 		t.Error(fix)
 	}
 }

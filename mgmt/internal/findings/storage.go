@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/firemq/firemq/mgmt/api"
 )
 
 // Storage is the state of the data directory.
@@ -33,12 +31,12 @@ type Loss struct {
 func (d *doctor) dataDirectory() {
 	s := d.Storage
 	if s.NotPersistent != "" {
-		d.node(api.Warning, "data-not-on-volume", "A new container would start without the messages, queues and users.",
+		d.node("data-not-on-volume", "A new container would start without the messages, queues and users.",
 			fmt.Sprintf("The data directory %s.", s.NotPersistent),
 			"Stop the broker, copy the directory to a named or persistent volume, and mount that there. Use --ephemeral if the data is disposable.")
 	}
 	if s.SaveError != nil {
-		d.node(api.Critical, "definitions-not-saved", "The broker cannot save its definitions.",
+		d.node("definitions-not-saved", "The broker cannot save its definitions.",
 			fmt.Sprintf("The last attempt failed: %v. The journal keeps the changes, "+
 				"and cannot free disk space until a save succeeds.", s.SaveError),
 			"Check the free space and permissions of the data directory. The broker retries automatically.")
@@ -52,21 +50,21 @@ func (d *doctor) dataDirectory() {
 				break
 			}
 		}
-		d.node(api.Critical, "journal-damaged", "Part of the journal or of a stream was missing or damaged, so messages may be lost.",
+		d.node("journal-damaged", "Part of the journal or of a stream was missing or damaged, so messages may be lost.",
 			cause, "The log lists each loss, as does losses.json on a standalone broker. Restore a backup "+
-				"or republish the messages, then run \"firemq ctl acknowledge-losses\" to clear this finding.")
+				"or republish the messages, then run \"%s\" to clear this finding.", acknowledgeLosses)
 	}
 	if len(s.Notices) > 0 {
-		d.node(api.Warning, "definitions-restored", "The broker corrected its definitions at startup.",
+		d.node("definitions-restored", "The broker corrected its definitions at startup.",
 			"At startup: "+strings.Join(s.Notices, "; ")+".",
-			"Check users, queues and bindings. To load a backup, use \"firemq ctl import FILE\". "+
-				"This finding clears at the next restart.")
+			"Check users, queues and bindings. To load a backup, use \"%s\". "+
+				"This finding clears at the next restart.", importDefinitions.needs("FILE"))
 	}
 }
 
 func (d *doctor) expiry() {
 	if d.Broker.ExpiryDisabled() {
-		d.node(api.Warning, "expiry-disabled", "Messages and queues do not expire, so the disk can fill up.",
+		d.node("expiry-disabled", "Messages and queues do not expire, so the disk can fill up.",
 			"The broker runs with --no-expiry, which suspends TTLs, queue expiry, retention and compaction.",
 			"Restart it without --no-expiry after the inspection. It then removes everything that is overdue.")
 	}

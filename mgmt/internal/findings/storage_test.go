@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/stats"
 )
 
@@ -21,6 +20,6 @@ func TestStorageFindings(t *testing.T) {
 	d.sockets()
 	d.dataDirectory()
 	for _, code := range []string{"open-files-at-limit", "definitions-not-saved", "journal-damaged", "definitions-restored", "data-not-on-volume"} {
-		CheckFinding(t, api.Report{Findings: d.list}, code, "n")
+		CheckFinding(t, d.result(), code, "n")
 	}
 }
