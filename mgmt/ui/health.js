@@ -20,26 +20,45 @@ function objectPage(f, user) {
   return user.policies && link("admin", f.kind === "shovel" ? "shovels" : "policies");
 }
 
-// advice replaces the commands in a finding's action with links to the equivalent pages.
-function advice(f, page, user) {
+// The word before a command, and the word that suits a link in its place. After other words, such as
+// in a series of steps, the command stays.
+const LEAD_INS = { Run: "Open", with: "on", use: "use" };
+
+// commandPage returns the label and address of the page that is equivalent to a command, if any.
+function commandPage(command, page, user) {
   const messages = ["the Messages tab", `${page}?tab=messages`], connections = ["the Connections page", link("connections")];
   const pages = {
     memory: page && ["the node page", page], browse: messages, unacked: messages, "list connections": connections,
     "dead-letters": messages, "list consumers": ["the queue's page", page], "close-connection": connections,
     "list bindings": ["the Bindings tab", `${page}?tab=bindings`],
-    "delete-messages --sequence": messages, import: user.admin && ["the Definitions page", link("admin", "definitions")],
+    "delete-messages": messages, import: user.admin && ["the Definitions page", link("admin", "definitions")],
   };
+  const [tool, verb, kind] = command;
+  return tool === "ctl" && pages[verb === "list" ? `list ${kind}` : verb];
+}
+
+// advice returns a finding's action with the links that follow from its fixes.
+function advice({ action, fixes = [] }, page, user) {
   const anchor = ([text, href]) => h("a", { href }, text);
-  const text = f.action.split(/((?:Run|with|use) "firemq ctl [^"]+")/).map((part, i) => {
-    const command = i % 2 === 1 && `${/ctl (.+)"/s.exec(part)[1]} `;
-    const target = command && pages[Object.keys(pages).find((verb) => command.startsWith(`${verb} `))];
-    return target ? [{ Run: "Open ", with: "on ", use: "use " }[part.split(" ")[0]], anchor(target)] : part;
-  });
-  return [text, [
-    /exchange-missing|unroutable/.test(f.code) && ["Manage exchanges", link("exchanges")],
-    /long queues/.test(f.action) && ["Show the longest queues", `${link("queues")}?sort=messages_ready&desc=1`],
-    user.policies && f.kind !== "node" && f.kind !== "vhost" && /policy|limit|max-length/.test(f.action) && ["Edit policies", link("admin", "policies")],
-  ].map((target) => target && [" ", anchor(target), "."])];
+  const parts = [];
+  let rest = action;
+  for (const fix of fixes) {
+    const target = fix.command && commandPage(fix.command, page, user);
+    if (!target) continue;
+    for (const [word, replacement] of Object.entries(LEAD_INS)) {
+      const phrase = `${word} "${fix.text}"`;
+      const at = rest.indexOf(phrase);
+      if (at < 0) continue;
+      parts.push(rest.slice(0, at), `${replacement} `, anchor(target));
+      rest = rest.slice(at + phrase.length);
+    }
+  }
+  const pages = {
+    exchanges: ["Manage exchanges", link("exchanges")],
+    "longest-queues": ["Show the longest queues", `${link("queues")}?sort=messages_ready&desc=1`],
+    policies: user.policies && ["Edit policies", link("admin", "policies")],
+  };
+  return [parts, rest, fixes.map((fix) => pages[fix.page]).filter(Boolean).map((target) => [" ", anchor(target), "."])];
 }
 
 function finding(f, user, { named = true, brief = false } = {}) {

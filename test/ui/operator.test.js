@@ -227,11 +227,17 @@ test("a finding's commands become links, whatever their arguments", async (t) =>
   const page = await open(t);
   const finding = {
     severity: "warning", code: "consumer-stuck", kind: "queue", vhost: "/", name: "orders", summary: "A consumer is stuck.", cause: "",
-    action: `List them with "firemq ctl unacked orders". Close it with "firemq ctl close-connection 'a -> b'".`,
+    action: `List them with "firemq ctl unacked orders". Close it with "firemq ctl close-connection 'a -> "b"'".`,
+    fixes: [
+      { command: ["ctl", "unacked", "orders"], text: "firemq ctl unacked orders" },
+      { command: ["ctl", "close-connection", 'a -> "b"'], text: `firemq ctl close-connection 'a -> "b"'` },
+      { page: "policies" },
+      { page: "of-a-later-release" },
+    ],
   };
   await page.route("**/api/health/report", (route) => route.fulfill({ json: { status: "warning", findings: [finding] } }));
   await page.getByRole("link", { name: /^Health/ }).click();
-  await see(page, "List them on the Messages tab. Close it on the Connections page.");
+  await see(page, "List them on the Messages tab. Close it on the Connections page. Edit policies.");
   assert.match(await link(page, "the Messages tab").getAttribute("href"), /orders\?tab=messages$/);
 });
 
@@ -245,6 +251,7 @@ test("findings appear in the navigation and the overview, and link to the node p
   await checkPage(page, "overview");
   await page.getByRole("link", { name: /^Health ?[2-9]$/ }).click();
   await link(page, "the node page").waitFor();
+  await link(page, "Show the longest queues").first().waitFor();
   await loaded(page);
   const colour = (severity) => page.getByText(severity, { exact: true }).first().evaluate((el) => getComputedStyle(el).backgroundColor);
   assert.notEqual(await colour("critical"), await colour("warning"));
