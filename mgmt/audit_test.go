@@ -109,6 +109,19 @@ func TestChangesOfUsersRaiseEvents(t *testing.T) {
 	}
 }
 
+func TestBulkUserEventsCanBeTurnedOff(t *testing.T) {
+	o := server.Options{AMQP: "127.0.0.1:0", HTTP: "127.0.0.1:0", Ephemeral: true, EventExchange: true}
+	o.Rules.NoBulkUserEvents = true
+	c := startWith(t, o)
+	raised := userEvents(t, c)
+	c.want(204, "POST", "/definitions", `{"users":[{"name":"al","password":"x","tags":""}]}`)
+	c.want(204, "POST", "/users/bulk-delete", `{"users":["al"]}`)
+	c.want(201, "PUT", "/users/bob", `{"tags":""}`)
+	if got := raised(); got != "user.created bob" {
+		t.Errorf("raised %q", got)
+	}
+}
+
 func TestKafkaCredentialsRaiseEvents(t *testing.T) {
 	c := startKafkaGroups(t, server.Options{EventExchange: true})
 	raised := userEvents(t, c)

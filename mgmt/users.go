@@ -143,7 +143,7 @@ func deleteUsers(r *request, input input[ops.UserNames]) error {
 	}
 	for _, name := range in.Users {
 		existed := r.s.opt.Broker.DeleteUser(name) // a missing user is no error
-		if existed {
+		if existed && !r.s.opt.Broker.NoBulkUserEvents() {
 			r.furtherEvents = append(r.furtherEvents, userevent.Event{Key: userevent.Deleted, User: name})
 		}
 	}

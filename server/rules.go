@@ -36,6 +36,11 @@ var ruleSettings = []Setting{
 		Help:  "apply x-cache-size and x-cache-ttl to queues even without extensions, and ignore the policy key x-message-deduplication",
 		apply: field(func(c *Config) *bool { return &c.Options.Rules.LegacyDeduplication }, parseBool),
 	},
+	{
+		Flag: "no-bulk-user-events", Section: "compat", Key: "no_bulk_user_events", Default: "false", kind: boolean,
+		Help:  "raise no user or permission events for imports and bulk deletions",
+		apply: field(func(c *Config) *bool { return &c.Options.Rules.NoBulkUserEvents }, parseBool),
+	},
 	countLimit("vhosts", "vhosts", func(c *Config) *int { return &c.Options.Rules.MaxVHosts }),
 	countLimit("queues", "queues in all vhosts", func(c *Config) *int { return &c.Options.Rules.MaxQueues }),
 	countLimit("exchanges", "exchanges in all vhosts", func(c *Config) *int { return &c.Options.Rules.MaxExchanges }),

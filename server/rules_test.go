@@ -12,7 +12,7 @@ func init() {
 		"max-tx-messages": counts, "max-mqtt-connections": counts, "max-stream-connections": counts, "mqtt-max-retained-messages": counts,
 		"web-mqtt-origins": samples["ws-origins"], "web-stomp-origins": samples["ws-origins"],
 		"relaxed-redeclare": boolSamples, "import-if-changed": boolSamples, "lock-operator-policies": boolSamples,
-		"transient-exchanges": boolSamples, "no-expiry": boolSamples, "legacy-deduplication": boolSamples,
+		"transient-exchanges": boolSamples, "no-expiry": boolSamples, "legacy-deduplication": boolSamples, "no-bulk-user-events": boolSamples,
 		"cors-origins": samples["ws-origins"], "password-pattern": patternSamples,
 
 		"default-queue-type":    values("quorum", "stream", sample{"lazy", "expected one of"}),

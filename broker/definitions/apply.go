@@ -81,9 +81,9 @@ func (m *importer) applyUsers() error {
 		changed = append(changed, e.User)
 		if err != nil {
 			errs = append(errs, err)
-			return
+		} else if !m.b.NoBulkUserEvents() {
+			e.Raise(m.b, m.actor)
 		}
-		e.Raise(m.b, m.actor)
 	}
 	users := m.b.Users()
 	for _, u := range m.newUsers {
