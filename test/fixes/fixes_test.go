@@ -220,7 +220,7 @@ func storage(r *rig) {
 	r.awaitReady(name, 0)
 
 	r.broker.Stop(r)
-	r.contains(r.pasteFixed("doctor", "--data", data), "segment")
+	r.contains(r.pasteFixed("doctor --data", data), "segment")
 	must.Succeed(r, os.WriteFile(filepath.Join(data, "losses.json"), []byte(`[{"reason": "checksum mismatch"}]`), 0o600))
 	r.broker.Start(r)
 	r.resolve("journal-damaged")
@@ -249,5 +249,5 @@ func cluster(r *rig) {
 	r.broker = nodes.Without(lost).Leader(r)
 	r.contains(r.follow("cluster-quorum-critical"), lost.Addr("cluster-listen"))
 	r.resolve("cluster-node-unreachable")
-	r.contains(r.pasteFixed("cluster recover", "--data", lost.Options.Data), "standalone")
+	r.contains(r.pasteFixed("cluster recover --data", lost.Options.Data), "standalone")
 }

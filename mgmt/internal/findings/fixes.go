@@ -13,7 +13,7 @@ import (
 // The commands that findings offer. The test in test/fixes reads this list, and must run each entry.
 var (
 	verifyBucket      = firemq("bucket verify")
-	recoverNode       = firemq("cluster recover")
+	recoverNode       = firemq("cluster recover --data").needs("DIR")
 	removeNode        = firemq("cluster remove")
 	clusterStatus     = firemq("cluster status")
 	abortTransaction  = firemq("ctl abort-kafka-transaction")
@@ -41,7 +41,7 @@ var (
 	setAside          = firemq("ctl set-aside")
 	setUpstream       = firemq("ctl set-upstream")
 	listUnacked       = firemq("ctl unacked")
-	runDoctor         = firemq("doctor")
+	runDoctor         = firemq("doctor --data").needs("DIR")
 	revive            = firemq("rabbitmq-upgrade revive")
 	startApp          = firemq("rabbitmqctl start_app")
 )

@@ -78,7 +78,7 @@ var findings = map[string]words{
 	"cluster-disk-alarm inodes": {api.Critical, "node", `The node is low on inodes\. .+`, `The data disk has only 3 free inodes, .+`, freeInodes},
 	"cluster-node-diverged": {api.Critical, "node", `The node's Raft log has diverged .+`, `.+ may be the only copy of confirmed messages\.`,
 		"Stop the node and move its data directory aside, then start it with an empty one. " +
-			`To read the missing messages, run "firemq cluster recover" on the old directory.`},
+			`To read the missing messages, run "firemq cluster recover --data DIR" on the old directory.`},
 	"cluster-node-claimed": {api.Critical, "node", `The node accepts no clients, .+`, `It is claimed by node d of cluster 1\.`,
 		"Stop the cluster that is obsolete, and restart this node."},
 	"cluster-node-clock": {api.Warning, "node", `The node's clock differs .+`, `It is 5 minutes behind them\. .+`,
@@ -131,7 +131,7 @@ var findings = map[string]words{
 		`Raise the client's size limit. To set the message aside, run "firemq ctl declare-queue too-large", "firemq ctl pause-queue 'a b'", ` +
 			`"firemq ctl move --sequence 1 'a b' too-large" and "firemq ctl resume-queue 'a b'".`},
 	"messages-corrupt": {api.Critical, "queue", `The queue lost messages to disk corruption\.`, `1 message failed the checksum .+`,
-		"Check the disk. Stop the broker and run \"firemq doctor\" to verify the remaining data."},
+		"Check the disk. Stop the broker and run \"firemq doctor --data DIR\" to verify the remaining data."},
 	"delayed-messages-blocked": {api.Warning, "exchange", `The exchange cannot route delayed messages .+`, `It keeps 1 message .+'q' is full\.`,
 		"Consume from the full queue, or free disk space."},
 	"dead-letters-retained": {api.Warning, "queue", `The queue cannot forward its dead letters\.`, `It retains 1 message .+'missing'.+`,
@@ -211,7 +211,7 @@ var findings = map[string]words{
 	"bucket-objects-missing": {api.Critical, "node", `Some restore points cannot be restored\.`, `2 objects are missing .+`,
 		`Exempt the prefix from lifecycle rules that delete or archive objects. "firemq bucket verify" lists the affected points.`},
 	"bucket-local-damage": {api.Critical, "node", `The backup found damaged files .+`, `.+ wrong checksums: a, b\.`,
-		`Check the disk, and run "firemq doctor" on the stopped broker. New restore points can have the same damage.`},
+		`Check the disk, and run "firemq doctor --data DIR" on the stopped broker. New restore points can have the same damage.`},
 	"offload-bucket-wrong": {api.Critical, "node", `The broker lacks the bucket .+`, `.+ set --bucket to file:.+`,
 		"Restart the broker with the bucket that has the segments. The broker has not changed either bucket."},
 	"offload-guest": {api.Warning, "node", `Another broker decides .+`, `The owner of the prefix deletes .+`,
