@@ -65,6 +65,30 @@ func BenchmarkTieredReplay(b *testing.B) {
 	r.compare("hot, unpaced", r.hotTraffic(0, *rate), "MiB/s")
 }
 
+// BenchmarkTieredVerification offloads a stream that the bucket has already, with each kind of check.
+func BenchmarkTieredVerification(b *testing.B) {
+	for _, check := range []string{"size", "content"} {
+		b.Run(check, func(b *testing.B) {
+			report, store := simulatedStore(b)
+			o := backedUp(b, store, "1h")
+			o.Listeners, o.Flags = []string{"kafka"}, append(o.Flags, "--bucket-offload-check", check)
+			r := &replayBench{B: b, broker: brokertest.Start(b, o), records: *historyMiB * mib / *size, written: map[string][2]time.Time{}}
+			r.fill("events", amqp.Table{"x-queue-type": "stream"})
+			syncPoint(b, r.broker)
+			begin, cpu, before := time.Now(), brokertest.Usage(b, r.broker.Pid()).CPU, report().Stats
+			r.broker.API.Call(b, "PUT", "/api/policies/%2F/cold", `{"pattern": "", "definition": {"local-retention-bytes": 0}}`)
+			must.Eventually(b, "offloading", func() bool {
+				syncPoint(b, r.broker)
+				return len(r.segments("1-*")) == 1
+			})
+			gib := float64(status(b, r.broker).Offload.Bytes) / (1 << 30)
+			b.ReportMetric(time.Since(begin).Seconds()/gib, "s/GiB")
+			b.ReportMetric((brokertest.Usage(b, r.broker.Pid()).CPU-cpu).Seconds()/gib, "CPU-s/GiB")
+			b.ReportMetric(float64(report().Stats.Gets-before.Gets)/gib, "GET/GiB")
+		})
+	}
+}
+
 func (r *replayBench) segments(pattern string) []string {
 	return must.Get(filepath.Glob(filepath.Join(r.broker.Options.Data, offload.Dir, pattern+".seg")))(r)
 }
