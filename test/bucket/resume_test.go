@@ -78,7 +78,7 @@ func TestRestoreOutlastsItsStore(t *testing.T) {
 			t.Fatal("a publish was not confirmed")
 		}
 	}
-	syncPoint(t, b)
+	b.API.Call(t, "POST", "/api/bucket/sync?timeout=600", nil) // the default is too short for gigabytes
 	b.Stop(t) // after a crash, the take-over would wait for a response
 	undisturbed := restore(t, store)
 
