@@ -92,14 +92,13 @@ func (r *request) awaitBucket(name string, seconds int, operation func(Bucket, c
 	if err == nil {
 		return getBucket(r)
 	}
-	if errors.Is(err, points.ErrRefused) {
-		return failed(ops.TakeOverRefused, fasthttp.StatusConflict, "take_over_refused", err.Error())
-	}
 	// Other requests are audited only on success, but this one can still take effect.
 	r.auditDetails = append(r.auditDetails, "completed", false)
 	r.audit()
 	status := r.s.bucketStatus()
 	switch {
+	case errors.Is(err, points.ErrRefused):
+		return failed(ops.TakeOverRefused, fasthttp.StatusConflict, "take_over_refused", err.Error())
 	case ctx.Err() != nil: // carryOut replaces this if the tenure has ended
 		return failed(ops.StillRunning, fasthttp.StatusGatewayTimeout, "still_running", fmt.Sprintf(
 			"the %s is still running after %s; it continues, see firemq ctl bucket status",

@@ -16,7 +16,7 @@ type RestoreOptions struct {
 	// TakeOver makes the directory the owner of the prefix. Without it, a restore only reads.
 	TakeOver bool
 	Overrides
-	URL    string            // of the bucket, for a take-over
+	URL    string            // of the bucket
 	Notify func(text string) // gets the warnings of a take-over; may be nil
 
 	// Download also writes the offloaded stream segments, so that the directory needs no bucket.
@@ -33,7 +33,8 @@ func (h *History) Restore(ctx context.Context, p *Point, dir string, o RestoreOp
 		o.Notify = func(string) {}
 	}
 	written, advice := p, chooseAnother
-	if _, indexed := p.files[backup.IndexFile]; indexed && o.Download {
+	_, indexed := p.files[backup.IndexFile]
+	if indexed && o.Download {
 		written, advice = p.withOffloaded(), advice+", or restore without --download"
 	}
 	var reusable func(name string) bool
@@ -64,6 +65,8 @@ func (h *History) Restore(ctx context.Context, p *Point, dir string, o RestoreOp
 		}
 		if err == nil && written != p {
 			err = writeMarker(t, marker.WithoutIndex())
+		} else if err == nil && indexed {
+			err = recordURL(t, o.URL)
 		}
 		if isUnusable(err) {
 			return fmt.Errorf("%w; %s", err, advice)
@@ -80,6 +83,24 @@ func (h *History) Restore(ctx context.Context, p *Point, dir string, o RestoreOp
 		}
 		return explainTakeOver(check.finishRestore(ctx, p, o.URL, path))
 	})
+}
+
+// recordURL tells the index where its segments are, because the bucket may have moved since the point.
+func recordURL(t *backup.Target, url string) error {
+	path, err := t.Path(backup.IndexFile)
+	if err != nil {
+		return err
+	}
+	content, err := vfs.ReadFile(vfs.OS{}, path, maxLineBytes)
+	if err != nil {
+		return err
+	}
+	head, err := offload.ParseHead(content)
+	if err != nil || head.Bucket == url {
+		return err
+	}
+	head.Bucket = url
+	return vfs.WriteFile(vfs.OS{}, path, head.Encode())
 }
 
 func writeMarker(t *backup.Target, marker dataformat.Marker) error {

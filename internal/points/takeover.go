@@ -36,6 +36,8 @@ type takeOverCheck struct {
 
 	rivals []*Point // the newest point of each other directory
 	guests []marker
+	// original is the last point before the session, if that may be a clone whose original has yet to respond.
+	original *Point
 }
 
 // findRivals skips the traces that a later point owns, because its writer has succeeded theirs. selected
@@ -71,6 +73,32 @@ func (c *takeOverCheck) findRivals(ctx context.Context, selected *Point) error {
 	return nil
 }
 
+// findOriginal covers the first minutes of a clone, in which it owns every trace. s may be nil.
+func (c *takeOverCheck) findOriginal(ctx context.Context, s *session) (err error) {
+	if s == nil || time.Since(s.opened) > 2*pollInterval {
+		return nil
+	}
+	known := c.known()
+	for _, id := range slices.Backward(c.before.Points) {
+		if id.Writer != s.writer && known.cover(id) {
+			c.original, err = c.before.load(ctx, id)
+			break
+		}
+	}
+	if isUnusable(err) {
+		return nil
+	}
+	return err
+}
+
+// writers returns the last point of each writer that may still be running.
+func (c *takeOverCheck) writers() []*Point {
+	if c.original == nil {
+		return c.rivals
+	}
+	return append(slices.Clip(c.rivals), c.original)
+}
+
 // acceptRisks takes clauses that name offloaded messages.
 func (c *takeOverCheck) acceptRisks(risks []string) error {
 	if len(risks) == 0 {
@@ -86,12 +114,12 @@ func (c *takeOverCheck) acceptRisks(risks []string) error {
 
 // responseTime returns how long a running broker can take to respond to a challenge, or 0 if no wait is needed.
 func (c *takeOverCheck) responseTime(ctx context.Context) (time.Duration, error) {
-	if c.Force || len(c.rivals)+len(c.guests) == 0 {
+	if c.Force || len(c.writers())+len(c.guests) == 0 {
 		return 0, nil
 	}
 	stopped, err := listStopped(ctx, c.before.store)
 	var poll time.Duration
-	for _, p := range c.rivals {
+	for _, p := range c.writers() {
 		// Even an idle writer starts a new chain within maxChainAge.
 		if !stopped[p.ID.Writer] && time.Since(p.ID.Time) < 2*maxChainAge {
 			poll = max(poll, cmp.Or(p.poll, pollInterval))
@@ -126,7 +154,7 @@ func (c *takeOverCheck) awaitSilence(ctx context.Context, wait time.Duration) er
 	}
 	c.notify(fmt.Sprintf("waiting up to %v for a response from another broker, which may still be running; --force skips this", wait))
 	var from int64 = 1 << sequenceBits
-	for _, p := range c.rivals {
+	for _, p := range c.writers() {
 		from = min(from, p.ID.Sequence)
 	}
 	for end := time.Now().Add(wait); time.Now().Before(end); {
@@ -177,6 +205,9 @@ func (w *Writer) checkTakeOver(ctx context.Context, overrides Overrides) error {
 		return owner.Known
 	}
 	if err := c.findRivals(ctx, nil); err != nil {
+		return err
+	}
+	if err := c.findOriginal(ctx, w.currentSession()); err != nil {
 		return err
 	}
 	risks, err := o.risksOfTakeOver(ctx, c, &owner)

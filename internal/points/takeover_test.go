@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/offload"
+	"github.com/firemq/firemq/internal/vfs"
 )
 
 // takeOvers are the two commands, on a directory with the newest point.
@@ -39,6 +41,22 @@ func TestTakeOverIsRefusedBesideAnIdleWriter(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestNewCloneCannotTakeOverBeforeItsOriginalResponds(t *testing.T) {
+	play(t, func(t *testing.T, n *node) {
+		clone := n.clone().start()
+		want(t, "first state of the clone", clone.status().State, Owning)
+		wantError(t, clone.writer.TakeOver(t.Context(), Overrides{}), "another broker is running")
+	})
+}
+
+func TestRestoreRecordsTheURLOfAMovedBucket(t *testing.T) {
+	playIndexed(t, func(t *testing.T, n *indexedNode) {
+		dir := t.TempDir()
+		must.Succeed(t, n.restoreTo(dir, RestoreOptions{URL: "s3://moved/mq"}))
+		want(t, "URL of the segments", must.Get(offload.OpenIndex(vfs.OS{}, dir, true))(t).Bucket(), "s3://moved/mq")
+	})
 }
 
 func TestTakeOverWaitsOnlyAfterARecentCrash(t *testing.T) {

@@ -63,6 +63,7 @@ func TestTakeOverByAnEmptyBrokerNamesTheStreams(t *testing.T) {
 	empty := r.startOn(t.TempDir())
 	r.run(1, `stream "events" in vhost "/" (0.5 MiB)`, empty.Options.Data, "ctl", "bucket", "take-over", "--yes")
 	r.awaitFinding(empty, "bucket-guest")
+	empty.AwaitLog(t, "take-over.*completed=false")
 	r.run(0, "", empty.Options.Data, "ctl", "bucket", "take-over", "--yes", "--discard-offloaded")
 	empty.AwaitLog(t, "gives up messages.*events")
 	syncPoint(t, empty)
