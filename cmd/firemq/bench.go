@@ -11,9 +11,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/firemq/firemq/bench"
-	"github.com/firemq/firemq/server"
 	"github.com/spf13/cobra"
+
+	"github.com/firemq/firemq/bench"
+	"github.com/firemq/firemq/cmd/firemq/internal/cli"
+	"github.com/firemq/firemq/server"
 )
 
 func newBench(t terminal) *cobra.Command {
@@ -21,7 +23,7 @@ func newBench(t terminal) *cobra.Command {
 		o              bench.Options
 		url            string
 		embedded, amqp bool
-		trusted        trust
+		trusted        cli.Trust
 		asJSON, quiet  bool
 		rates          []float64
 		args, headers  []string
@@ -59,7 +61,7 @@ A preset is a named workload. Other flags override its values:
 			if c.Flags().Changed("rate") && o.Steps != nil {
 				return usagef("--rate and --rate-steps are mutually exclusive")
 			}
-			if err := fromEnv(t, c.Flags()); err != nil {
+			if err := cli.FromEnv(t.env, c.Flags()); err != nil {
 				return err
 			}
 			if preset != "" {
@@ -93,10 +95,10 @@ A preset is a named workload. Other flags override its values:
 				o.Warmup = 0
 			}
 			var err error
-			if o.QueueArguments, err = keyValues("arg", args); err != nil {
+			if o.QueueArguments, err = cli.KeyValues("arg", args); err != nil {
 				return err
 			}
-			if o.Headers, err = keyValues("header", headers); err != nil {
+			if o.Headers, err = cli.KeyValues("header", headers); err != nil {
 				return err
 			}
 			ctx, stop := interruptible(c.Context())
@@ -105,7 +107,7 @@ A preset is a named workload. Other flags override its values:
 				return usagef("--amqp conflicts with the URL %q", url)
 			}
 			o.URL, o.Version = url, server.Version
-			o.CAFile, o.Insecure = trusted.caFile, trusted.insecure
+			o.CAFile, o.Insecure = trusted.CAFile, trusted.Insecure
 			if url == "" && amqp {
 				o.URL = "amqp://localhost"
 			} else if url == "" {
@@ -151,7 +153,7 @@ A preset is a named workload. Other flags override its values:
 	f.StringVar(&url, "url", "", "broker `URL`, as fire://user:pass@host:port/vhost; also amqp, amqps, fires, ws, wss, nats and jetstream (default: localhost)")
 	withEnv(f, "url")
 	f.StringVar(&o.ConsumeURL, "consume-url", "", "broker URL for consumers, which may use another protocol (default: --url)")
-	trusted.add(f)
+	trusted.Add(f)
 	f.BoolVar(&amqp, "amqp", false, "use AMQP 0-9-1 instead of the FireMQ protocol")
 	f.IntVarP(&o.Publishers, "publishers", "p", 1, "number of publisher connections")
 	f.IntVarP(&o.Consumers, "consumers", "c", 1, "number of consumer connections; with 0, messages accumulate")
@@ -338,38 +340,10 @@ func (s *steps) Set(text string) error {
 		if step.Rate, err = strconv.ParseFloat(rate, 64); err != nil || !ok {
 			return fmt.Errorf("invalid step %q: expected RATE:DURATION, such as 1000:10s", one)
 		}
-		if err := (seconds{&step.For}).Set(long); err != nil {
+		if err := newSeconds(&step.For, 0).Set(long); err != nil {
 			return err
 		}
 		*s = append(*s, step)
 	}
-	return nil
-}
-
-// seconds is a duration flag: "30" and "30s" are the same.
-type seconds struct{ d *time.Duration }
-
-func newSeconds(d *time.Duration, value time.Duration) seconds {
-	*d = value
-	return seconds{d}
-}
-
-func (s seconds) String() string {
-	if s.d == nil {
-		return ""
-	}
-	return s.d.String()
-}
-
-func (s seconds) Type() string { return "seconds" }
-
-func (s seconds) Set(text string) error {
-	d, err := time.ParseDuration(text)
-	if err != nil {
-		if d, err = time.ParseDuration(text + "s"); err != nil {
-			return fmt.Errorf("invalid duration %q: expected seconds or a duration such as 1m30s", text)
-		}
-	}
-	*s.d = d
 	return nil
 }

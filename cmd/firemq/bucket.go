@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/time/rate"
 
+	"github.com/firemq/firemq/cmd/firemq/internal/console"
 	"github.com/firemq/firemq/internal/bucket"
 	"github.com/firemq/firemq/internal/points"
 	"github.com/firemq/firemq/server"
@@ -83,8 +84,8 @@ The check includes offloaded stream segments, so without --quick it downloads wh
 	quick := c.Flags().Bool("quick", false, "check only that each data object exists and has the right size")
 	asJSON := c.Flags().Bool("json", false, "print the result as JSON")
 	return onHistory(c, t, func(ctx context.Context, b server.BucketOptions, h *points.History) (err error) {
-		meter := newMeter(ctx, t, "Verifying", nil, 0)
-		o := points.VerifyOptions{Quick: *quick, Progress: meter.update}
+		meter := console.NewMeter(ctx, t.err, "Verifying", nil, 0)
+		o := points.VerifyOptions{Quick: *quick, Progress: meter.Update}
 		checked := h.Points
 		if choice.given() {
 			o.Only, err = h.Select(ctx, choice.at.Time, choice.writer)
@@ -94,7 +95,7 @@ The check includes offloaded stream segments, so without --quick it downloads wh
 			checked = []points.ID{o.Only.ID}
 		}
 		report, err := h.Verify(ctx, o)
-		meter.end()
+		meter.End()
 		if err != nil {
 			return fmt.Errorf("cannot verify %s: %w", b.URL, err)
 		}
@@ -197,16 +198,6 @@ func pointsJSON(ids []points.ID) []pointJSON {
 		list[i] = pointJSON{pointTime(id.Time), id.Writer}
 	}
 	return list
-}
-
-// pointTime keeps the milliseconds, without which --at would select the point before.
-func pointTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z") }
-
-func byteSize(n int64) string {
-	if n < 1<<20 {
-		return count(int(n), "byte")
-	}
-	return fmt.Sprintf("%d MiB", n>>20)
 }
 
 // addBucketSettings accepts the broker's flags, because its configuration can be invalid without

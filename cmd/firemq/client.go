@@ -5,14 +5,13 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"net/url"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/pflag"
 
+	"github.com/firemq/firemq/cmd/firemq/internal/cli"
 	fire "github.com/firemq/firemq/sdk/go"
 )
 
@@ -26,26 +25,14 @@ type clientFlags struct {
 	url, vhost string
 	certLogin  bool
 	asJSON     bool // messages are read or printed with their exact properties
-	clientTLS
-}
-
-// trust says whose certificates are accepted over TLS.
-type trust struct {
-	caFile   string
-	insecure bool
-}
-
-func (f *trust) add(flags *pflag.FlagSet) {
-	flags.StringVar(&f.caFile, "ca-file", "", "PEM `file` with additional CA certificates to trust")
-	flags.BoolVar(&f.insecure, "insecure", false, "skip TLS certificate verification (for testing only)")
-	withEnv(flags, "ca-file")
+	cli.TLS
 }
 
 func (f *clientFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.url, "url", defaultURL, "broker `URL`, as fire://user:pass@host:port[,host:port...]/vhost; also fires://, ws://host:port/fire?vhost=name and wss://; parameters: auth=scram, compression=zstd")
 	withEnv(flags, "url")
 	flags.StringVar(&f.vhost, "vhost", "", "virtual host; overrides the one in --url")
-	f.clientTLS.add(flags)
+	f.TLS.Add(flags)
 	flags.BoolVar(&f.certLogin, "cert-login", false, "log in as the user that --cert-file names, without a password")
 }
 
@@ -57,7 +44,7 @@ func (f *clientFlags) connect(ctx context.Context, onFlow func(paused bool)) (*f
 	if err != nil {
 		return nil, usagef("--url: %s", plain(err))
 	}
-	if cfg.TLS, err = f.tlsConfig(); err != nil {
+	if cfg.TLS, err = f.TLS.Config(); err != nil {
 		return nil, err
 	}
 	if f.certLogin && strings.HasPrefix(cfg.Auth, "scram") {
@@ -85,10 +72,10 @@ func (f *clientFlags) connect(ctx context.Context, onFlow func(paused bool)) (*f
 	if _, ok := errors.AsType[*fire.InvalidError](err); ok {
 		return nil, usagef("--ca-file: %s", plain(err))
 	}
-	if certificateRefused(err) {
-		return nil, fmt.Errorf("cannot connect to %s (%s): %s", at, cause(err), certificateHint)
+	if cli.CertificateRefused(err) {
+		return nil, fmt.Errorf("cannot connect to %s (%s): %s", at, cli.Cause(err), cli.CertificateHint)
 	}
-	if wasDisconnected(err) {
+	if cli.WasDisconnected(err) {
 		hint := "a TLS port needs " + cfg.Scheme + "s://"
 		if cfg.Scheme == "fires" || cfg.Scheme == "wss" {
 			hint = "the port may require --cert-file"
@@ -97,16 +84,12 @@ func (f *clientFlags) connect(ctx context.Context, onFlow func(paused bool)) (*f
 			"%s; a cluster needs a leader", at, hint)
 	}
 	if unverified(err) {
-		return nil, fmt.Errorf("the certificate at %s is not trusted (%s): specify its CA with --ca-file", at, cause(err))
+		return nil, fmt.Errorf("the certificate at %s is not trusted (%s): specify its CA with --ca-file", at, cli.Cause(err))
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		return nil, fmt.Errorf("cannot connect to %s (timed out): check --url; if the broker is running, see firemq ctl diagnose", at)
 	}
-	return nil, fmt.Errorf("cannot connect to %s (%s): start a broker with \"firemq\", or check --url", at, cause(err))
-}
-
-func wasDisconnected(err error) bool {
-	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	return nil, fmt.Errorf("cannot connect to %s (%s): start a broker with \"firemq\", or check --url", at, cli.Cause(err))
 }
 
 func unverified(err error) bool {
@@ -116,17 +99,6 @@ func unverified(err error) bool {
 
 // plain is an error of the SDK without the package's name.
 func plain(err error) string { return strings.TrimPrefix(err.Error(), "fire: ") }
-
-// cause is the last part of a network error: "connection refused".
-func cause(err error) string {
-	if errno, ok := errors.AsType[syscall.Errno](err); ok {
-		return errno.Error()
-	}
-	if errors.Is(err, context.DeadlineExceeded) {
-		return "timed out"
-	}
-	return plain(err)
-}
 
 // explainFor is explain with a better hint for an exchange that was given as the queue. That is the
 // usual mistake with a super stream or a Kafka topic that has several partitions.
@@ -169,3 +141,6 @@ func (f *clientFlags) loginHint(refusal string) string {
 	}
 	return "check user, password and vhost in --url"
 }
+
+const certLoginHint = "--cert-login needs TLS, --cert-file and a user with the certificate's name and access to the vhost; " +
+	"the broker's log shows the name"

@@ -25,6 +25,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/firemq/firemq/cmd/firemq/internal/cli"
 	"github.com/firemq/firemq/internal/ports"
 	"github.com/firemq/firemq/internal/procgroup"
 )
@@ -135,7 +136,7 @@ func (l *localCluster) claimPort(host string, port int) (int, error) {
 	}
 	probe, err := net.Listen("tcp", net.JoinHostPort(host, fmt.Sprint(port)))
 	if err != nil {
-		return 0, fmt.Errorf("cannot use port %d (%s): free it, choose another, or add --random-ports", port, cause(err))
+		return 0, fmt.Errorf("cannot use port %d (%s): free it, choose another, or add --random-ports", port, cli.Cause(err))
 	}
 	return port, probe.Close()
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/firemq/firemq/cmd/firemq/internal/cli"
 	"github.com/firemq/firemq/server"
 )
 
@@ -57,7 +58,7 @@ func (f *settingFlag) Type() string {
 
 // settingSources returns the sources of a broker that has these flags.
 func settingSources(t terminal, flags *pflag.FlagSet) (server.Sources, error) {
-	if err := fromEnv(t, flags); err != nil {
+	if err := cli.FromEnv(t.env, flags); err != nil {
 		return server.Sources{}, err
 	}
 	from := server.Sources{Flags: make(map[string]string), Env: t.env, RabbitMQDir: t.rabbitMQDir}

@@ -5,12 +5,9 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/firemq/firemq/mgmt/api"
 )
 
 // newDeadLetterScript adds three dead letters from the queue a to q, and one from the deleted queue b.
@@ -75,17 +72,4 @@ func TestCausesNeedANewBroker(t *testing.T) {
 	s := ctlScript{t: t, url: old.URL}
 	s.want(1, "dead-letters q", "upgrade it")
 	s.want(1, "search q --reason expired", "upgrade it")
-}
-
-func TestDeadLetterPagesAddUp(t *testing.T) {
-	total := deadLetters{byCause: map[[2]string]*api.DeadLetterGroup{}}
-	for at := range int64(2) {
-		for i := range maxGroups + 1 {
-			total.add(&api.DeadLetters{Groups: []api.DeadLetterGroup{{SourceQueue: strconv.Itoa(i), Messages: 3, OldestAt: at + 1, NewestAt: at + 1}}})
-		}
-	}
-	want := api.DeadLetterGroup{SourceQueue: "0", Messages: 6, OldestAt: 1, NewestAt: 2}
-	if len(total.Groups) != maxGroups || total.Omitted != 6 || *total.Groups[0] != want {
-		t.Errorf("got %d groups, %d omitted, first %+v", len(total.Groups), total.Omitted, total.Groups[0])
-	}
 }

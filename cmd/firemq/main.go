@@ -16,7 +16,9 @@ import (
 	"github.com/spf13/pflag"
 	"golang.org/x/term"
 
+	"github.com/firemq/firemq/cmd/firemq/internal/cli"
 	"github.com/firemq/firemq/cmd/firemq/internal/console"
+	"github.com/firemq/firemq/cmd/firemq/internal/ctl"
 	"github.com/firemq/firemq/internal/misspelt"
 )
 
@@ -56,12 +58,6 @@ type terminal struct {
 
 	rabbitMQDir string // see server.Sources; set only under the name rabbitmq-server
 	onReady     func() // called once the broker listens; may be nil
-}
-
-// isTerminal reports whether a person sees what is written to, or types what is read from, f.
-func isTerminal(f any) bool {
-	file, ok := f.(*os.File)
-	return ok && term.IsTerminal(int(file.Fd()))
 }
 
 // terminalWidth is how many columns the terminal f has; 0: it does not say.
@@ -106,7 +102,7 @@ func run(ctx context.Context, t terminal, args []string) int {
 		return exitFailure
 	}
 	fmt.Fprintf(t.err, "firemq: %s\n", oneLine(err))
-	if _, ok := errors.AsType[*usageError](err); ok {
+	if _, ok := errors.AsType[*cli.UsageError](err); ok {
 		return exitUsage
 	}
 	return exitFailure
@@ -120,7 +116,10 @@ func newRoot(t terminal) *cobra.Command {
 	root.SetErr(t.err)
 	root.SilenceErrors = true
 	root.SilenceUsage = true
-	root.AddCommand(newInit(t), newConfig(t), newPub(t), newSub(t), newCtl(t), newCluster(t), newBench(t), newDoctor(t), newRepair(t), newRestore(t), newBucket(t), newMigrate(t), newHealth(t), newVersion(t))
+	remote := ctl.Process{In: t.in, Out: t.out, Err: t.err, Env: t.env, LocalBroker: func() (string, string) { return localBroker(t) }}
+	cluster := ctl.NewCluster(remote)
+	cluster.AddCommand(newClusterInit(t), newClusterRecover(t), newClusterLocal(t), newCheckScaleDown(t))
+	root.AddCommand(newInit(t), newConfig(t), newPub(t), newSub(t), ctl.New(remote), cluster, newBench(t), newDoctor(t), newRepair(t), newRestore(t), newBucket(t), ctl.NewMigrate(remote), newHealth(t), newVersion(t))
 	root.AddCommand(newTools(t)...)
 	root.InitDefaultCompletionCmd()
 	if c, _, err := root.Find([]string{"completion"}); err == nil {
@@ -148,75 +147,19 @@ func newRoot(t terminal) *cobra.Command {
 // errLogged replaces an error that is already in the JSON log.
 var errLogged = errors.New("see the log")
 
-// usageError is a command line that makes no sense: exit status 2.
-type usageError struct{ text string }
+func usagef(format string, args ...any) error { return cli.Usagef(format, args...) }
 
-func (e *usageError) Error() string { return e.text }
-
-func usagef(format string, args ...any) error { return &usageError{fmt.Sprintf(format, args...)} }
-
-// Short names for package console.
+// Short names for the packages console and cli.
 var (
 	printable     = console.Printable
 	oneLine       = console.OneLine
 	interruptible = console.Interruptible
+	isTerminal    = console.IsTerminal
+	count         = console.Count
+	byteSize      = console.ByteSize
+	pointTime     = console.PointTime
+	noArgs        = cli.NoArgs
+	argsBetween   = cli.ArgsBetween
+	newSeconds    = cli.NewSeconds
+	withEnv       = cli.WithEnv
 )
-
-// noArgs, and argsBetween for commands with arguments, count the arguments.
-func noArgs(c *cobra.Command, args []string) error {
-	if len(args) == 0 {
-		return nil
-	}
-	var names []string
-	for _, s := range c.Commands() {
-		names = append(names, s.Name())
-	}
-	if meant, ok := misspelt.Meant(args[0], names); ok {
-		return usagef("unknown command %q: did you mean %s? see %s --help", args[0], meant, c.CommandPath())
-	}
-	return usagef("unknown command or argument %q: see %s --help", args[0], c.CommandPath())
-}
-
-func argsBetween(least, most int) cobra.PositionalArgs {
-	return func(c *cobra.Command, args []string) error {
-		names := strings.Fields(c.Use)[1:]
-		switch {
-		case len(args) < least:
-			return usagef("%s is missing: %s: see %s --help", strings.Trim(names[len(args)], "[]"), strings.Join(append([]string{c.CommandPath()}, names...), " "), c.CommandPath())
-		case len(args) > most:
-			return usagef("unexpected argument %q: %s: see %s --help", args[most], strings.Join(append([]string{c.CommandPath()}, names...), " "), c.CommandPath())
-		}
-		return nil
-	}
-}
-
-// fromEnv sets every flag that the command line leaves out from its environment variable:
-// FIREMQ_LOG_LEVEL for --log-level. An empty variable counts as not set, except for those flags in
-// mayBeEmpty, to which it is a value.
-func fromEnv(t terminal, flags *pflag.FlagSet, mayBeEmpty ...string) error {
-	var failed error
-	flags.VisitAll(func(f *pflag.Flag) {
-		name, ok := f.Annotations[envAnnotation]
-		if !ok || f.Changed || failed != nil {
-			return
-		}
-		value, ok := t.env(name[0])
-		if !ok || value == "" && !slices.Contains(mayBeEmpty, f.Name) {
-			return
-		}
-		if err := flags.Set(f.Name, value); err != nil {
-			failed = usagef("environment variable %s=%q is not a valid value for --%s (%s)", name[0], value, f.Name, f.Value.Type())
-		}
-	})
-	return failed
-}
-
-const envAnnotation = "env"
-
-// withEnv gives a flag its environment variable and mentions it in the help.
-func withEnv(flags *pflag.FlagSet, flag string) {
-	f := flags.Lookup(flag)
-	name := "FIREMQ_" + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
-	f.Annotations = map[string][]string{envAnnotation: {name}}
-	f.Usage += " [" + name + "]"
-}

@@ -12,12 +12,11 @@ import (
 	"strings"
 	"time"
 
-	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/spf13/cobra"
-)
 
-// maxBody is the largest body that pub reads: what a frame of the FireMQ protocol holds by default.
-const maxBody = 16 << 20
+	"github.com/firemq/firemq/cmd/firemq/internal/cli"
+	fire "github.com/firemq/firemq/sdk/go"
+)
 
 const blockedNotice = "the broker is low on memory or disk: publishing is blocked until the alarm clears"
 
@@ -71,7 +70,7 @@ publishes the first. Each goes to its own exchange and routing key, unless you g
   firemq pub --queue jobs --file payload.bin -H trace=abc
   firemq pub --queue jobs --json --file messages.jsonl`,
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := fromEnv(t, c.Flags()); err != nil {
+			if err := cli.FromEnv(t.env, c.Flags()); err != nil {
 				return err
 			}
 			if f.asJSON {
@@ -168,12 +167,12 @@ func (f *pubFlags) readBody(t terminal) ([]byte, error) {
 	} else if isTerminal(t.in) {
 		fmt.Fprintln(t.err, "reading the body from standard input; press Ctrl-D to finish")
 	}
-	body, err := io.ReadAll(io.LimitReader(from, maxBody+1))
+	body, err := io.ReadAll(io.LimitReader(from, cli.MaxBody+1))
 	if err != nil {
 		return nil, fmt.Errorf("read the body: %w", err)
 	}
-	if len(body) > maxBody {
-		return nil, fmt.Errorf("the body is larger than %d bytes, the limit of this command", maxBody)
+	if len(body) > cli.MaxBody {
+		return nil, fmt.Errorf("the body is larger than %d bytes, the limit of this command", cli.MaxBody)
 	}
 	return body, nil
 }

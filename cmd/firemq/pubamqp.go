@@ -9,6 +9,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/cmd/firemq/internal/cli"
 	"github.com/firemq/firemq/internal/transport"
 )
 
@@ -26,7 +27,7 @@ func (f *clientFlags) connectAMQP() (*amqp.Connection, error) {
 	var failures []error
 	for _, url := range urls {
 		conn, err := f.dialAMQP(url, dialTimeout/time.Duration(len(urls)))
-		if _, invalid := errors.AsType[*usageError](err); err == nil || invalid {
+		if _, invalid := errors.AsType[*cli.UsageError](err); err == nil || invalid {
 			return conn, err
 		}
 		failures = append(failures, err)
@@ -39,7 +40,7 @@ func (f *clientFlags) dialAMQP(url string, timeout time.Duration) (*amqp.Connect
 	if err != nil { // its text may quote the password
 		return nil, usagef("invalid --url: use amqp://user:pass@host:port/vhost")
 	}
-	secure, err := f.tlsConfig()
+	secure, err := f.TLS.Config()
 	if err != nil {
 		return nil, err
 	}
@@ -50,12 +51,12 @@ func (f *clientFlags) dialAMQP(url string, timeout time.Duration) (*amqp.Connect
 	conn, err := amqp.DialConfig(url, config)
 	if err != nil {
 		hint := "check --url"
-		if certificateRefused(err) {
-			hint = certificateHint
+		if cli.CertificateRefused(err) {
+			hint = cli.CertificateHint
 		} else if e, ok := errors.AsType[*amqp.Error](err); ok && e.Code == amqp.AccessRefused && f.certLogin {
 			hint = certLoginHint
 		}
-		return nil, fmt.Errorf("cannot connect to %s port %d (%s): %s", uri.Host, uri.Port, cause(err), hint)
+		return nil, fmt.Errorf("cannot connect to %s port %d (%s): %s", uri.Host, uri.Port, cli.Cause(err), hint)
 	}
 	return conn, nil
 }

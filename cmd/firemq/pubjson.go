@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/firemq/firemq/cmd/firemq/internal/cli"
 	"github.com/firemq/firemq/cmd/firemq/internal/messagefile"
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/fmq1"
@@ -137,8 +138,8 @@ func (x *fileImport) checkMessage(m fire.Message, user string) error {
 		return fmt.Errorf("the broker accepts the user_id %q only from that user or an impersonator; add --user-id remove or --user-id keep", id)
 	case header > fmq1.MaxHeader:
 		return fmt.Errorf("the properties and headers exceed %d bytes; shorten them", fmq1.MaxHeader)
-	case header+len(m.Body) > maxBody && !x.usesAMQP():
-		return fmt.Errorf("the message exceeds %d bytes; use an amqp:// URL", maxBody)
+	case header+len(m.Body) > cli.MaxBody && !x.usesAMQP():
+		return fmt.Errorf("the message exceeds %d bytes; use an amqp:// URL", cli.MaxBody)
 	}
 	for _, name := range routingHeaders {
 		if v, found := m.Exact.Headers.Get(name); found && v.Kind != table.Array {

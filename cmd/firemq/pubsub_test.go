@@ -12,10 +12,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/cmd/firemq/internal/cli"
 	"github.com/firemq/firemq/internal/tier"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/server"
-	"github.com/rabbitmq/amqp091-go"
 )
 
 // startBroker runs a broker in memory and returns its URLs and a connection.
@@ -259,7 +261,7 @@ func TestPubSubErrors(t *testing.T) {
 
 func TestPubRefusesAHugeBody(t *testing.T) {
 	f := pubFlags{}
-	body := io.LimitReader(zeros{}, maxBody+1)
+	body := io.LimitReader(zeros{}, cli.MaxBody+1)
 	if _, err := f.readBody(terminal{in: body}); err == nil || !strings.Contains(err.Error(), "larger than") {
 		t.Errorf("error %v", err)
 	}

@@ -10,6 +10,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/firemq/firemq/cmd/firemq/internal/cli"
+	"github.com/firemq/firemq/cmd/firemq/internal/console"
+	"github.com/firemq/firemq/cmd/firemq/internal/ctl"
 	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/bucket"
 	"github.com/firemq/firemq/internal/points"
@@ -40,7 +43,7 @@ func (o *offsetChoice) addFlag(t terminal, c *cobra.Command) {
 	f.BoolVar(&o.keep, keepOffsetsFlag, false, "continue streams without a gap in their offsets; safe only if no message is lost")
 	withEnv(f, keepOffsetsFlag)
 	c.Flags().AddFlagSet(f)
-	c.PreRunE = func(*cobra.Command, []string) error { return fromEnv(t, f) }
+	c.PreRunE = func(*cobra.Command, []string) error { return cli.FromEnv(t.env, f) }
 }
 
 // apply follows the completion of the directory, so an interruption leaves the safe choice.
@@ -80,7 +83,7 @@ The result is a standalone directory. "firemq cluster init" converts it for a cl
 	f.Var(&settingFlag{kind: "directory"}, "data", "new or empty data `directory`")
 	r.choice.addFlags(f)
 	f.BoolVar(&r.takeOver, "take-over", false, "make the directory the bucket's owner, to replace a broker that is lost")
-	addOverrides(f, &r.overrides)
+	ctl.AddOverrides(f, &r.overrides)
 	f.BoolVar(&r.download, "download", false, "also download offloaded stream segments, so that the directory needs no bucket")
 	f.BoolVar(&r.noResume, "no-resume", false, "discard the download of an interrupted restore, and leave none after an error")
 	f.BoolVar(&r.ifEmpty, "if-empty", false, "succeed without a change if the directory has data, or the bucket has no restore points")
@@ -142,13 +145,13 @@ func (r *restoreCommand) fromBucket(ctx context.Context, o server.BucketOptions,
 		fmt.Fprintf(r.t.err, "warning: --at is in the future, because it is now %s; check its time zone\n", pointTime(time.Now()))
 	}
 	if err == nil {
-		meter := newMeter(ctx, r.t, "Restoring", nil, 0)
+		meter := console.NewMeter(ctx, r.t.err, "Restoring", nil, 0)
 		err = h.Restore(ctx, p, r.data, points.RestoreOptions{
 			TakeOver: r.takeOver, Overrides: r.overrides, URL: url,
 			Notify:   func(text string) { fmt.Fprintln(r.t.err, "note:", text) },
-			Download: r.download, Resume: !r.noResume, Progress: meter.update,
+			Download: r.download, Resume: !r.noResume, Progress: meter.Update,
 		})
-		meter.end()
+		meter.End()
 	}
 	if err != nil && backup.WasInterrupted(r.data) {
 		fmt.Fprintf(r.t.err, "note: %s has an incomplete download. Repeat the command to continue it.\n", r.data)

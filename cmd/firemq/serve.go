@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/signal"
 	"runtime/debug"
-	"strconv"
 	"strings"
 	"syscall"
 	"text/tabwriter"
@@ -18,6 +17,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/firemq/firemq/cmd/firemq/internal/console"
 	"github.com/firemq/firemq/internal/listeners"
 	"github.com/firemq/firemq/server"
 )
@@ -357,7 +357,7 @@ func writeBanner(w io.Writer, s broker, o server.Options, took time.Duration) {
 		line("Data", "%s (%s)", o.Data, text)
 	}
 	if o.Bucket.URL != "" { // a valid URL has no credentials
-		line("Bucket", "%s (a restore point every %s)", o.Bucket.URL, shortDuration(o.Bucket.Interval.Seconds()))
+		line("Bucket", "%s (a restore point every %s)", o.Bucket.URL, console.ShortDuration(o.Bucket.Interval.Seconds()))
 	}
 	if o.Rules.NoExpiry {
 		line("Expiry", "TTLs, queue expiry, retention and compaction are disabled")
@@ -402,11 +402,4 @@ func reachable(a net.Addr) string {
 		host = "localhost"
 	}
 	return net.JoinHostPort(host, port)
-}
-
-func count(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return strconv.Itoa(n) + " " + what + "s"
 }

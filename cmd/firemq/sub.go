@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/spf13/cobra"
+
+	"github.com/firemq/firemq/cmd/firemq/internal/cli"
 	"github.com/firemq/firemq/cmd/firemq/internal/messagefile"
 	fire "github.com/firemq/firemq/sdk/go"
-	"github.com/spf13/cobra"
 )
 
 // subFlags say what to read and how to print it.
@@ -40,7 +42,7 @@ A stream keeps its messages. Sub prints only new ones, unless --offset selects a
   firemq sub events --offset first`,
 		Args: argsBetween(1, 1),
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := fromEnv(t, c.Flags()); err != nil {
+			if err := cli.FromEnv(t.env, c.Flags()); err != nil {
 				return err
 			}
 			if f.count < 0 {

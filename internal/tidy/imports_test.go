@@ -41,6 +41,7 @@ var forbidden = []struct {
 	{"loop", "frames/... internal/frames/...", "an event loop knows no protocol"},
 	{"session/...", "loop", "a session has no socket, so that tests can drive it with byte slices"},
 	{"sdk/... mgmt/api internal/ops conformance", "broker/... journal loop route session/... server/...", "a client must not link the broker"},
+	{"cmd/firemq/internal/ctl", "server/... mgmt", "ctl reaches a broker only through its API"},
 	{"examples/...", "internal/...", "readers must be able to copy an example"},
 }
 
@@ -67,12 +68,12 @@ var homes = map[string][]string{
 	"github.com/VictoriaMetrics/metrics":      {"mgmt/internal/metrics"},
 	"github.com/klauspost/compress":           {"internal/frames/zstdstream", "internal/frames/chunk", "mgmt/internal/metrics", "internal/frames/kafka", "internal/frames/kafka/kafkatest"},
 	"github.com/HdrHistogram/hdrhistogram-go": {"bench"},
-	"github.com/spf13/cobra":                  {"cmd/firemq"},
-	"github.com/spf13/pflag":                  {"cmd/firemq"},
+	"github.com/spf13/cobra":                  {"cmd/firemq", "cmd/firemq/internal/cli", "cmd/firemq/internal/ctl"},
+	"github.com/spf13/pflag":                  {"cmd/firemq", "cmd/firemq/internal/cli", "cmd/firemq/internal/ctl"},
 	"github.com/pelletier/go-toml/v2":         {"cmd/firemq/internal/rabbitmqadmin", "server"},
 	"golang.org/x/time":                       {"cmd/firemq", "internal/cluster", "internal/flow"},
 	"golang.org/x/text":                       {"cmd/firemq/internal/messagefile"},
-	"golang.org/x/term":                       {"cmd/firemq"},
+	"golang.org/x/term":                       {"cmd/firemq", "cmd/firemq/internal/console", "cmd/firemq/internal/ctl"},
 	"github.com/coreos/go-systemd/v22":        {"cmd/firemq"},
 	"golang.org/x/sys":                        {"bench", "cmd/firemq", "internal/admission", "internal/vfs", "loop", "server", "internal/procs", "internal/procstat"},
 	"go.opentelemetry.io/otel":                {"tracing"},

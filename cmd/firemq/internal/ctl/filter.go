@@ -1,0 +1,178 @@
+package ctl
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// pick is what chooses messages: the flags of a search.
+type pick struct {
+	exchange, key, body  string
+	sourceQueue, reason  string
+	headers, properties  []string
+	olderThan, newerThan ageFlag
+	regex                bool
+	uses                 []string // see notedValue
+}
+
+func (p *pick) flags(c *cobra.Command) {
+	f := c.Flags()
+	f.StringVar(&p.body, "body", "", "match bodies that contain this `text`")
+	f.StringVar(&p.key, "key", "", "match this routing key")
+	f.StringVar(&p.exchange, "exchange", "", "match messages published to this exchange; amq.default is the default exchange")
+	f.StringArrayVarP(&p.headers, "header", "H", nil, "match a header by `name=value`, or by name alone; repeatable")
+	f.StringArrayVar(&p.properties, "property", nil, "match a property such as content_type or message_id, as `name=value`; repeatable")
+	f.StringVar(&p.sourceQueue, "source-queue", "", "match messages that were last dead-lettered from this `queue`")
+	f.StringVar(&p.reason, "reason", "", "match dead letters by their last `reason`: rejected, expired, maxlen or delivery_limit")
+	f.Var(&p.olderThan, "older-than", "minimum time in the queue, in seconds or such as 500ms, 12m, 48h or 7d")
+	f.Var(&p.newerThan, "newer-than", "maximum time in the queue")
+	f.BoolVar(&p.regex, "regex", false, "treat the key, body, source queue, reason and values as regular expressions (RE2)")
+	c.PreRunE = func(*cobra.Command, []string) error { return cmp.Or(p.refuseRepeats(), p.checkReason()) }
+	for _, name := range []string{"body", "key", "exchange", "source-queue", "reason", "older-than", "newer-than"} {
+		flag := f.Lookup(name)
+		flag.Value = &notedValue{Value: flag.Value, name: "--" + name, uses: &p.uses}
+		flag.DefValue = ""
+	}
+}
+
+// ageFlag is an age in seconds.
+type ageFlag float64
+
+func (a *ageFlag) Type() string { return "age" }
+
+// String omits the fraction of a whole number. An older broker accepts only that form, so it refuses
+// an age that it cannot apply exactly.
+func (a *ageFlag) String() string { return strconv.FormatFloat(float64(*a), 'f', -1, 64) }
+
+func (a *ageFlag) Set(text string) error {
+	factor := 1.0
+	switch unit := strings.TrimLeft(text, "0123456789."); unit {
+	case "":
+		text += "s"
+	case "d", "D":
+		text, factor = strings.TrimSuffix(text, unit)+"h", 24
+	}
+	d, err := time.ParseDuration(text)
+	if err != nil || d < 0 {
+		return errors.New("expected seconds or an age such as 500ms, 1h30m or 7d")
+	}
+	*a = ageFlag(d.Seconds() * factor)
+	return nil
+}
+
+// notedValue records each use of a flag, because pflag keeps only the last.
+type notedValue struct {
+	pflag.Value
+	name string
+	uses *[]string
+}
+
+func (v *notedValue) Set(text string) error {
+	*v.uses = append(*v.uses, v.name)
+	return v.Value.Set(text)
+}
+
+// refuseRepeats keeps a condition from replacing an earlier one, which would select excluded messages.
+func (p *pick) refuseRepeats() error {
+	for i, use := range p.uses {
+		if slices.Contains(p.uses[:i], use) {
+			return usagef("%s is given twice: use it once, with --regex for alternatives", printable(use))
+		}
+	}
+	return nil
+}
+
+// checkReason refuses a misspelt reason, which would look like an empty group. A publisher can write
+// any other reason into x-death, and --regex selects that.
+func (p *pick) checkReason() error {
+	known := []string{"rejected", "expired", "maxlen", "delivery_limit"}
+	if p.reason == "" || p.regex || slices.Contains(known, p.reason) {
+		return nil
+	}
+	return usagef("unknown --reason %q: use one of %s, or add --regex", p.reason, strings.Join(known, ", "))
+}
+
+// object is the filter as a body of a request has it, empty for none.
+func (p *pick) object(c *cobra.Command) map[string]any {
+	m := make(map[string]any)
+	for name, v := range map[string]string{"body": p.body, "key": p.key, "exchange": p.exchange, "source-queue": p.sourceQueue, "reason": p.reason} {
+		if c.Flags().Changed(name) {
+			if name == "key" {
+				name = "routing_key"
+			}
+			m[strings.ReplaceAll(name, "-", "_")] = v
+		}
+	}
+	if p.exchange == exchangePath("") { // older brokers know only the empty name
+		m["exchange"] = ""
+	}
+	for key, list := range map[string][]string{"headers": p.headers, "properties": p.properties} {
+		if len(list) > 0 {
+			m[key] = conditions(list)
+		}
+	}
+	for name, age := range map[string]ageFlag{"older-than": p.olderThan, "newer-than": p.newerThan} {
+		if c.Flags().Changed(name) {
+			m[strings.ReplaceAll(name, "-", "_")] = json.Number(age.String())
+		}
+	}
+	if len(m) > 0 && p.regex {
+		m["use_regex"] = true
+	}
+	return m
+}
+
+// conditions groups NAME and NAME=VALUE by name. It uses a list only for several values, because
+// older brokers refuse lists.
+func conditions(pairs []string) map[string]any {
+	byName := make(map[string]any)
+	for _, pair := range withoutImplied(pairs) {
+		name, value, given := strings.Cut(pair, "=")
+		switch earlier := byName[name].(type) {
+		case string:
+			byName[name] = []string{earlier, value}
+		case []string:
+			byName[name] = append(earlier, value)
+		default:
+			byName[name] = nil
+			if given {
+				byName[name] = value
+			}
+		}
+	}
+	return byName
+}
+
+// withoutImplied omits NAME beside NAME=VALUE, so that older brokers also apply both conditions.
+func withoutImplied(pairs []string) []string {
+	return slices.DeleteFunc(slices.Clone(pairs), func(name string) bool {
+		hasValue := func(pair string) bool { return strings.HasPrefix(pair, name+"=") }
+		return !strings.Contains(name, "=") && slices.ContainsFunc(pairs, hasValue)
+	})
+}
+
+// query is the filter as a URL has it.
+func (p *pick) query(c *cobra.Command) url.Values {
+	q := make(url.Values)
+	for name, v := range p.object(c) {
+		switch name {
+		case "headers":
+			q["header"] = withoutImplied(p.headers)
+		case "properties":
+			q["property"] = withoutImplied(p.properties)
+		default:
+			q.Set(name, fmt.Sprint(v))
+		}
+	}
+	return q
+}

@@ -1,0 +1,133 @@
+package ctl
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/firemq/firemq/mgmt/api"
+)
+
+const (
+	dryRunUsage    = "show the effects and the messages that would be lost, and change nothing"
+	nothingChanged = "Dry run: nothing was changed."
+)
+
+var (
+	errNoPreviews = errors.New("nothing was changed, because this broker does not support --dry-run and --max-lost: upgrade it")
+	// errPreviewed ends a verb after a successful dry run, before the verb reports a result.
+	errPreviewed = errors.New("dry run")
+)
+
+// destructive adds --dry-run and --max-lost to a verb, which must make its change with perform.
+func (x *ctl) destructive(c *cobra.Command) *cobra.Command {
+	c.Flags().BoolVar(&x.dryRun, "dry-run", false, dryRunUsage)
+	c.Flags().UintVar(&x.maxLost, api.MaxLostParameter, 0, "fail and change nothing if more than `N` messages would be lost")
+	run := c.RunE
+	c.RunE = func(c *cobra.Command, args []string) error {
+		err := run(c, args)
+		if errors.Is(err, errPreviewed) {
+			return nil
+		}
+		return err
+	}
+	return c
+}
+
+func (x *ctl) guarded() bool { return x.c.Flags().Changed(api.MaxLostParameter) }
+
+// destroy is change for a destructive verb. The loss goes to standard error, because scripts compare
+// the line on standard output.
+func (x *ctl) destroy(method, path string, body any, said string, args ...any) error {
+	_, header, err := x.perform(method, path, body)
+	if err != nil {
+		return err
+	}
+	lost, err := strconv.Atoi(header.Get(api.LostHeader))
+	if err == nil && x.asJSON {
+		return x.printJSON(map[string]any{"result": fmt.Sprintf(said, args...), "messages_lost": lost})
+	}
+	err = x.say(said, args...)
+	if lost > 0 {
+		fmt.Fprintln(x.t.err, count(lost, "message"), "lost")
+	}
+	return err
+}
+
+// perform is exchange for a destructive verb. A dry run prints the preview instead, and returns
+// errPreviewed or the error that the action would have.
+func (x *ctl) perform(method, path string, body any) ([]byte, http.Header, error) {
+	if !x.dryRun && !x.guarded() {
+		return x.exchange(method, path, body)
+	}
+	// An older broker would ignore max-lost. It refuses the preview.
+	preview, err := x.preview(method, path, body)
+	if err != nil {
+		return nil, nil, err
+	}
+	if x.dryRun {
+		err = x.printPreview(preview, "")
+		return nil, nil, cmp.Or(err, x.checkMaxLost(preview), retainedKept(preview.Retained, "would be deleted"), errPreviewed)
+	}
+	if preview.AtRisk > 0 {
+		fmt.Fprintf(x.t.err, "warning: %s can be lost later, which --max-lost does not count\n", count(preview.AtRisk, "message"))
+	}
+	separator := "?"
+	if strings.Contains(path, "?") {
+		separator = "&"
+	}
+	return x.exchange(method, fmt.Sprintf("%s%s%s=%d", path, separator, api.MaxLostParameter, x.maxLost), body)
+}
+
+// preview asks the broker what a request would do.
+func (x *ctl) preview(method, path string, body any) (*api.Preview, error) {
+	p, header, err := x.exchange(method, strings.Replace(path, "/api", "/api"+api.PreviewPrefix, 1), body)
+	if (err == nil || mayLackRoute(err)) && header.Get(api.PreviewHeader) == "" {
+		return nil, errNoPreviews
+	}
+	if err != nil {
+		return nil, err
+	}
+	preview := new(api.Preview)
+	return preview, decodeResponse(p, preview)
+}
+
+func mayLackRoute(err error) bool {
+	r, refused := errors.AsType[*refusal](err)
+	return refused && (r.status == http.StatusNotFound || r.status == http.StatusMethodNotAllowed)
+}
+
+func (x *ctl) checkMaxLost(p *api.Preview) error {
+	if x.guarded() && uint(p.Lost) > x.maxLost {
+		return fmt.Errorf("%s would be lost, but --max-lost is %d", count(p.Lost, "message"), x.maxLost)
+	}
+	return nil
+}
+
+// printPreview starts the text format with the lines in summary.
+func (x *ctl) printPreview(p *api.Preview, summary string) error {
+	if x.asJSON {
+		return x.printJSON(p)
+	}
+	return x.say("%s%s%s", summary, formatPreview(p), nothingChanged)
+}
+
+func formatPreview(p *api.Preview) string {
+	var b strings.Builder
+	for _, effect := range p.Effects {
+		fmt.Fprintln(&b, printable(effect.Description))
+	}
+	if p.Omitted > 0 {
+		fmt.Fprintln(&b, count(p.Omitted, "more object"), "would be affected.")
+	}
+	fmt.Fprintln(&b, count(p.Lost, "message"), "would be lost.")
+	if p.AtRisk > 0 {
+		fmt.Fprintln(&b, count(p.AtRisk, "more message"), "can be lost later.")
+	}
+	return b.String()
+}
