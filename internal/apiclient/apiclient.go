@@ -1,5 +1,8 @@
 // Package apiclient sends requests to the management API. It alone chooses between the admin socket
 // and HTTP, and so decides where credentials go. Callers turn its errors into their own messages.
+//
+// Client.Call sends an operation of package ops, and API has the operations that take several requests.
+// Client.Do takes any path, for rabbitmqadmin and for tests.
 package apiclient
 
 import (

@@ -7,6 +7,8 @@ import (
 	"io"
 	"net/http"
 	"strings"
+
+	"github.com/firemq/firemq/internal/ops"
 )
 
 var (
@@ -31,22 +33,30 @@ type Refusal struct {
 	Header http.Header `json:"-"`
 	Body   []byte      `json:"-"`
 
+	// Code is empty for a broker without codes, unless Client.Call has identified a missing object.
+	Code ops.Code `json:"-"`
+	// Text is a command's explanation, which replaces the reason.
+	Text string `json:"-"`
+
 	// The fields of the body, if it is one of the API's errors.
-	Code   string `json:"error"`
+	Kind   string `json:"error"`
 	Reason any    `json:"reason"` // a string, or an Erlang term as JSON
 }
 
 func readRefusal(response *http.Response) *Refusal {
 	defer response.Body.Close()
-	r := &Refusal{Status: response.StatusCode, Header: response.Header}
+	r := &Refusal{Status: response.StatusCode, Header: response.Header, Code: ops.Code(response.Header.Get(ops.ErrorHeader))}
 	// The status alone also explains the refusal, so a body that cannot be read or decoded is ignored.
 	r.Body, _ = io.ReadAll(response.Body)
 	json.Unmarshal(r.Body, r)
 	return r
 }
 
-// Error returns the reason as text, or else the name of the status.
+// Error returns Text, or the reason, or else the name of the status.
 func (r *Refusal) Error() string {
+	if r.Text != "" {
+		return r.Text
+	}
 	switch reason := r.Reason.(type) {
 	case nil:
 		return http.StatusText(r.Status)
@@ -60,5 +70,24 @@ func (r *Refusal) Error() string {
 
 // WrongPassword distinguishes a failed login from a lack of permissions, which has the same status.
 func (r *Refusal) WrongPassword() bool {
-	return r.Status == http.StatusUnauthorized && r.Code == "not_authorized"
+	return r.Status == http.StatusUnauthorized && r.Kind == "not_authorized"
 }
+
+// Status returns the HTTP status of a *Refusal, and 0 for any other error.
+func Status(err error) int {
+	if r, ok := errors.AsType[*Refusal](err); ok {
+		return r.Status
+	}
+	return 0
+}
+
+// Code returns the code of a *Refusal, and "" for any other error.
+func Code(err error) ops.Code {
+	if r, ok := errors.AsType[*Refusal](err); ok {
+		return r.Code
+	}
+	return ""
+}
+
+// IsNotFound reports whether err is the status 404.
+func IsNotFound(err error) bool { return Status(err) == http.StatusNotFound }

@@ -70,9 +70,9 @@ var (
 // ExchangeDeclaration has the fields of exchange.declare.
 type ExchangeDeclaration struct {
 	Type       string    `json:"type" is:"audited" default:"direct"`
-	Durable    bool      `json:"durable" is:"audited"`
-	AutoDelete bool      `json:"auto_delete" is:"audited"`
-	Internal   bool      `json:"internal" is:"audited"`
+	Durable    bool      `json:"durable" is:"explicit audited"`
+	AutoDelete bool      `json:"auto_delete" is:"explicit audited"`
+	Internal   bool      `json:"internal" is:"explicit audited"`
 	Arguments  Arguments `json:"arguments" is:"audited"`
 }
 
@@ -83,6 +83,6 @@ type ExchangeDeletion struct {
 
 // NewBinding has the parts of a binding that its path lacks.
 type NewBinding struct {
-	RoutingKey string    `json:"routing_key" is:"nonnull audited"`
+	RoutingKey string    `json:"routing_key" is:"explicit nonnull audited"`
 	Arguments  Arguments `json:"arguments" is:"nonnull audited"`
 }

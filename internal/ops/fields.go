@@ -31,6 +31,7 @@ type Field struct {
 	// The words of the tag "is".
 	Required bool // the key must exist
 	Expected bool // likewise, but the handler reports its absence
+	Explicit bool // clients send the zero value too, because a broker can have another default
 	Nullable bool // null is valid, and leaves the field unset
 	NonNull  bool // null is invalid, although its type would accept it
 	Lenient  bool // a value of another type leaves the field unset
@@ -72,7 +73,7 @@ func newField(s reflect.StructField, place Place, name string) Field {
 	}
 	flags := map[string]*bool{
 		"required": &f.Required, "expected": &f.Expected, "nullable": &f.Nullable, "nonnull": &f.NonNull,
-		"lenient": &f.Lenient, "audited": &f.Audited, "secret": &f.Secret,
+		"lenient": &f.Lenient, "audited": &f.Audited, "secret": &f.Secret, "explicit": &f.Explicit,
 	}
 	for word := range strings.FieldsSeq(s.Tag.Get("is")) {
 		if flags[word] == nil {
@@ -90,6 +91,12 @@ type Raw[T any] struct {
 	Present bool
 }
 
+// Set returns a field that a client sends even if v is zero.
+func Set[T any](v T) Raw[T] { return Raw[T]{v, true} }
+
+// SetAs is Set for another form of a T, such as a user's text that the broker must validate.
+func SetAs[T any](v any) Raw[T] { return Raw[T]{v, true} }
+
 // Declared returns T.
 func (Raw[T]) Declared() reflect.Type { return reflect.TypeFor[T]() }
 
@@ -101,6 +108,8 @@ func (r Raw[T]) Text() string {
 
 // String prints any value, so that a number and its string are parsed alike.
 func (r Raw[T]) String() string { return fmt.Sprint(r.Value) }
+
+func (r Raw[T]) get() any { return r.Value }
 
 func (r *Raw[T]) set(v any) { *r = Raw[T]{v, true} }
 

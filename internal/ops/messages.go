@@ -112,7 +112,7 @@ type BrowseQuery struct {
 	State    *string     `query:"state" enum:"ready,unacked,delayed,retained,stored"`
 	Cursor   string      `query:"cursor" doc:"Continues a previous response"`
 	Offset   Raw[string] `query:"offset" doc:"Messages to skip. For a stream: first, last, next, an offset, an age or a time."`
-	Count    int         `query:"count" default:"100" range:"1,10000" doc:"Maximum number of messages"`
+	Count    int         `query:"count" is:"explicit" default:"100" range:"1,10000" doc:"Maximum number of messages"`
 	Scan     int         `query:"scan" default:"100000" range:"1,100000" doc:"Maximum number of messages to examine"`
 	Truncate *int        `query:"truncate" default:"-1" range:"-1,1073741824" doc:"Maximum payload bytes per message"`
 	Encoding string      `query:"encoding" enum:"auto,base64"`
@@ -133,7 +133,7 @@ type BrowseQuery struct {
 
 // UnackedQuery bounds a list of unacknowledged messages.
 type UnackedQuery struct {
-	Count int `query:"count" default:"1000" range:"1,10000" doc:"Maximum number of messages"`
+	Count int `query:"count" is:"explicit" default:"1000" range:"1,10000" doc:"Maximum number of messages"`
 }
 
 // MessageFilter matches the messages that meet all its conditions.
@@ -156,7 +156,7 @@ type MessageSelection struct {
 	Filter    *MessageFilter `json:"filter" is:"nullable secret"`
 	Sequences Raw[[]uint64]  `json:"sequences" is:"nullable audited" doc:"Up to 10,000 sequence numbers"`
 	All       bool           `json:"all" is:"audited"`
-	Limit     int            `json:"limit" is:"nullable audited" default:"1000" doc:"At most 100,000, except in a preview"`
+	Limit     int            `json:"limit" is:"explicit nullable audited" default:"1000" doc:"At most 100,000, except in a preview"`
 	Cursor    string         `json:"cursor" is:"audited" doc:"Continues a previous response"`
 	Selection Raw[string]    `json:"selection" is:"nullable audited" doc:"Covers only the messages that existed at a preview or a browse request"`
 }

@@ -3,8 +3,8 @@
 // events from it. The rows are static data, so importing them costs nothing at the start.
 //
 // A request consists of the names in its route, the fields of its type (see [Field]), and the
-// [Common] parameters that its row takes. A client sends each field that is required or not zero.
-// A field is therefore a pointer if its zero value differs from its absence.
+// [Common] parameters that its row takes. A client sends each field that is required, explicit or
+// not zero (see [Call]). An optional field is a pointer if its zero value differs from its absence.
 package ops
 
 import (

@@ -100,8 +100,8 @@ type PolicyDefinition map[string]any
 type PolicyChange struct {
 	Pattern    string           `json:"pattern" is:"required audited" doc:"A regular expression for names"`
 	Definition PolicyDefinition `json:"definition" is:"required audited"`
-	Priority   int              `json:"priority" is:"audited"`
-	ApplyTo    string           `json:"apply-to" is:"audited" enum:"all,exchanges,queues,classic_queues,quorum_queues,streams"`
+	Priority   int              `json:"priority" is:"explicit audited"`
+	ApplyTo    string           `json:"apply-to" is:"explicit audited" enum:"all,exchanges,queues,classic_queues,quorum_queues,streams"`
 	Semantics  string           `json:"firemq_semantics" is:"audited" enum:"rabbitmq,firemq" doc:"By default, that of the replaced policy"`
 }
 

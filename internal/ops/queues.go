@@ -94,8 +94,8 @@ type QueueArguments map[string]any
 
 // QueueDeclaration has the fields of queue.declare.
 type QueueDeclaration struct {
-	Durable    bool           `json:"durable" is:"audited"`
-	AutoDelete bool           `json:"auto_delete" is:"audited"`
+	Durable    bool           `json:"durable" is:"explicit audited"`
+	AutoDelete bool           `json:"auto_delete" is:"explicit audited"`
 	Arguments  QueueArguments `json:"arguments" is:"audited"`
 	Node       string         `json:"node" is:"lenient audited" doc:"Only validated, because queues are not placed on nodes"`
 }

@@ -52,7 +52,7 @@ var (
 
 // VHostChange replaces a vhost's description, tags and default queue type.
 type VHostChange struct {
-	Description      string        `json:"description" is:"audited"`
+	Description      string        `json:"description" is:"explicit audited"`
 	Tags             Raw[api.Tags] `json:"tags" is:"audited"`
 	DefaultQueueType string        `json:"default_queue_type" is:"audited" enum:"classic,quorum,stream"`
 	OldQueueType     string        `json:"defaultqueuetype" is:"audited" doc:"RabbitMQ's older name of default_queue_type"`

@@ -18,7 +18,7 @@ var layers = []struct {
 	packages patterns
 }{
 	{"foundation", "pool frames/... internal/... broker/auth broker/message broker/pattern"},
-	{"components", "broker/... journal route loop session mgmt/api internal/ops sdk/..."},
+	{"components", "broker/... journal route loop session mgmt/api internal/ops internal/apiclient sdk/..."},
 	{"broker", "broker"},
 	{"protocols", "session/... broker/datadir broker/definitions"},
 	{"management", "mgmt/... tracing"},
@@ -40,7 +40,7 @@ var forbidden = []struct {
 	{"pool frames/... journal route loop", "broker/... session mgmt/api sdk/...", "this package works without a broker"},
 	{"loop", "frames/... internal/frames/...", "an event loop knows no protocol"},
 	{"session/...", "loop", "a session has no socket, so that tests can drive it with byte slices"},
-	{"sdk/... mgmt/api internal/ops conformance", "broker/... journal loop route session/... server/...", "a client must not link the broker"},
+	{"sdk/... mgmt/api internal/ops internal/apiclient conformance", "broker/... journal loop route session/... server/...", "a client must not link the broker"},
 	{"cmd/firemq/internal/ctl", "server/... mgmt", "ctl reaches a broker only through its API"},
 	{"examples/...", "internal/...", "readers must be able to copy an example"},
 }

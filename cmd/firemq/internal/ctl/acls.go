@@ -12,19 +12,20 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/firemq/firemq/internal/acl"
+	"github.com/firemq/firemq/internal/apiclient"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
 const (
-	kafkaACLsPath = "kafka/acls"
 	// aclsPerRequest keeps ACLs with the longest names below the API's limit for a body.
 	aclsPerRequest = 5000
 	maxListingSize = 256 << 20
 )
 
 var kafkaACLColumns = []column{
-	{"PRINCIPAL", "principal"}, {"PERMISSION", "permission"}, {"OPERATION", "operation"},
-	{"RESOURCE", "resource_type"}, {"NAME", "resource_name"}, {"PATTERN", "pattern_type"}, {"HOST", "host"},
+	{"PRINCIPAL", "principal", always}, {"PERMISSION", "permission", always}, {"OPERATION", "operation", always},
+	{"RESOURCE", "resource_type", always}, {"NAME", "resource_name", always}, {"PATTERN", "pattern_type", always}, {"HOST", "host", always},
 }
 
 func (x *ctl) kafkaACLVerbs() []*cobra.Command {
@@ -113,7 +114,7 @@ func (x *ctl) readACLListing(path string) ([]*acl.ACL, error) {
 func (x *ctl) addACLs(list []*acl.ACL) error {
 	// If a later request fails, no Allow exists without the Deny that limits it.
 	slices.SortFunc(list, func(a, b *acl.ACL) int { return cmp.Compare(a.Permission, b.Permission) })
-	added, err := x.sendACLs(api.Path(kafkaACLsPath, x.vhost), list)
+	added, err := x.sendACLs(&ops.CreateKafkaACLs, list)
 	if err != nil {
 		return err
 	}
@@ -124,7 +125,7 @@ func (x *ctl) addACLs(list []*acl.ACL) error {
 }
 
 func (x *ctl) deleteACLs(list []*acl.ACL) error {
-	deleted, err := x.sendACLs(api.Path(kafkaACLsPath, x.vhost, "delete"), list)
+	deleted, err := x.sendACLs(&ops.DeleteKafkaACLs, list)
 	if err != nil {
 		return err
 	}
@@ -134,14 +135,14 @@ func (x *ctl) deleteACLs(list []*acl.ACL) error {
 	return x.say("%s deleted", count(deleted, "Kafka ACL"))
 }
 
-func (x *ctl) sendACLs(path string, list []*acl.ACL) (changed int, _ error) {
+func (x *ctl) sendACLs(op *ops.Op[ops.ACLChange, api.KafkaACLs], list []*acl.ACL) (changed int, _ error) {
 	for part := range slices.Chunk(list, aclsPerRequest) {
-		response, err := x.call("POST", path, map[string]any{"acls": part})
+		response, err := x.call(op.With(ops.ACLChange{ACLs: ops.SetAs[[]api.KafkaACL](part)}, x.vhost))
 		if err != nil {
 			return changed, err
 		}
 		var result api.KafkaACLs
-		if err := decodeResponse(response, &result); err != nil {
+		if err := apiclient.Decode(response, &result); err != nil {
 			return changed, err
 		}
 		for _, warning := range result.Warnings {

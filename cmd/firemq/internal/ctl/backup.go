@@ -16,6 +16,7 @@ import (
 
 	"github.com/firemq/firemq/cmd/firemq/internal/console"
 	"github.com/firemq/firemq/internal/backup"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/mgmt/api"
 )
@@ -81,11 +82,7 @@ func (x *ctl) download(w io.Writer, localOnly bool) (size int64, err error) {
 	defer cancel()
 	idle := time.AfterFunc(ctlTimeout, cancel)
 	defer idle.Stop()
-	path := api.Path("backup")
-	if localOnly {
-		path += "?local_only=true"
-	}
-	response, err := x.send(ctx, "POST", path)
+	response, err := x.send(ctx, ops.DownloadBackup.With(ops.BackupQuery{LocalOnly: localOnly}))
 	if err != nil {
 		return 0, err
 	}

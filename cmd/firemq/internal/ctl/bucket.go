@@ -5,10 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net/http"
-	"net/url"
 	"slices"
-	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -16,6 +13,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/firemq/firemq/internal/apiclient"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/internal/points"
 	"github.com/firemq/firemq/mgmt/api"
 )
@@ -38,7 +37,11 @@ func (x *ctl) bucketVerb() *cobra.Command {
 		return x.showBucket(x.readBucket())
 	})
 	sync := x.verb("sync", "Write a restore point with everything that is confirmed, and wait for it", func([]string) error {
-		return x.awaitBucket("sync", timeout, url.Values{})
+		b, err := x.awaitBucket(ops.SyncBucket.With(ops.BucketWait{Timeout: int(timeout / time.Second)}), timeout)
+		if err == nil && b.Offload != nil && b.Offload.LostObjects > 0 {
+			return errors.New("the point was written, but the bucket lacks offloaded messages: see firemq ctl diagnose")
+		}
+		return err
 	})
 	takeOver := x.verb("take-over", "Make this broker the writer of a prefix that has another broker's restore points", func([]string) error {
 		if !yes {
@@ -47,16 +50,12 @@ func (x *ctl) bucketVerb() *cobra.Command {
 				return err
 			}
 		}
-		query := url.Values{}
-		if overrides.DiscardOffloaded {
-			query.Set("discard_offloaded", "true")
-		}
-		if overrides.Force {
-			query.Set("force", "true")
-		} else {
+		if !overrides.Force {
 			fmt.Fprintln(x.t.err, "note: checking that no other broker is running can take 75 seconds")
 		}
-		return x.awaitBucket("take-over", timeout, query)
+		in := ops.BucketTakeOver{Timeout: int(timeout / time.Second), Force: overrides.Force, DiscardOffloaded: overrides.DiscardOffloaded}
+		_, err := x.awaitBucket(ops.TakeOverBucket.With(in), timeout)
+		return err
 	})
 	takeOver.Long = "Take-over ends the states guest and conflict.\n\n" + fmt.Sprintf(takeOverEffect, "--bucket-keep")
 	takeOver.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
@@ -74,32 +73,27 @@ func (x *ctl) bucketVerb() *cobra.Command {
 	return root
 }
 
-func (x *ctl) readBucket() (api.BucketStatus, error) { return x.callBucket("GET", api.Path("bucket")) }
+func (x *ctl) readBucket() (api.BucketStatus, error) { return x.callBucket(ops.GetBucket.At()) }
 
-func (x *ctl) callBucket(method, path string) (status api.BucketStatus, err error) {
-	body, err := x.call(method, path, nil)
-	if r, ok := errors.AsType[*refusal](err); ok && r.status == http.StatusNotFound {
+func (x *ctl) callBucket(call ops.Call) (status api.BucketStatus, err error) {
+	body, err := x.call(call)
+	if apiclient.IsNotFound(err) {
 		return status, errors.New("this broker does not support continuous backup: upgrade it")
 	}
 	if err != nil {
 		return status, err
 	}
-	err = decodeResponse(body, &status)
+	err = apiclient.Decode(body, &status)
 	return status, err
 }
 
-func (x *ctl) awaitBucket(operation string, timeout time.Duration, query url.Values) error {
+func (x *ctl) awaitBucket(call ops.Call, timeout time.Duration) (api.BucketStatus, error) {
 	if timeout < time.Second || timeout > 24*time.Hour {
-		return usagef("--timeout must be between 1s and 24h")
+		return api.BucketStatus{}, usagef("--timeout must be between 1s and 24h")
 	}
 	x.brokerWait = timeout
-	query.Set("timeout", strconv.Itoa(int(timeout/time.Second)))
-	b, err := x.callBucket("POST", api.Path("bucket", operation)+"?"+query.Encode())
-	err = x.showBucket(b, err)
-	if err == nil && operation == "sync" && b.Offload != nil && b.Offload.LostObjects > 0 {
-		return errors.New("the point was written, but the bucket lacks offloaded messages: see firemq ctl diagnose")
-	}
-	return err
+	b, err := x.callBucket(call)
+	return b, x.showBucket(b, err)
 }
 
 func (x *ctl) confirmTakeOver() error {

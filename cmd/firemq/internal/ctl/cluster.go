@@ -14,8 +14,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/internal/cluster/status"
-	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 // NewCluster returns "firemq cluster" with the commands that use the API.
@@ -53,13 +54,13 @@ The commands init and recover work on the data directory of a stopped node.`,
 }
 
 func (x *ctl) clusterStatus([]string) error {
-	p, err := x.call("GET", api.Path("cluster"), nil)
+	p, err := x.call(ops.GetCluster.At())
 	if err != nil {
 		return err
 	}
 	var c status.Cluster
-	if err := json.Unmarshal(p, &c); err != nil {
-		return fmt.Errorf("invalid response from the management API: %w", err)
+	if err := apiclient.Decode(p, &c); err != nil {
+		return err
 	}
 	if x.asJSON {
 		err = x.raw(p)
@@ -188,18 +189,18 @@ func nodeState(n status.Node) string {
 
 // transferLeadership does not retry, because a second request could move leadership again.
 func (x *ctl) transferLeadership(args []string) error {
-	body := map[string]string{}
+	var body ops.LeaderChoice
 	if len(args) > 0 {
-		body["node"] = args[0]
+		body.Node = args[0]
 	}
-	p, err := x.call("POST", api.Path("cluster", "transfer"), body)
+	p, err := x.call(ops.TransferLeadership.With(body))
 	if err != nil {
 		return err
 	}
 	if x.asJSON {
 		return x.raw(p)
 	}
-	var result struct{ Leader string }
+	var result ops.Leader
 	if err := json.Unmarshal(p, &result); err != nil {
 		return fmt.Errorf("invalid response from the management API: %w", err)
 	}
@@ -207,7 +208,7 @@ func (x *ctl) transferLeadership(args []string) error {
 }
 
 func (x *ctl) addNode(args []string) error {
-	if _, err := x.changeMembership("PUT", args[0], map[string]string{"address": args[1]}); err != nil {
+	if _, err := x.changeMembership(ops.PutMember.With(ops.MemberAddress{Address: args[1]}, args[0])); err != nil {
 		return err
 	}
 	x.warnOfPeerLists()
@@ -218,7 +219,7 @@ func (x *ctl) addNode(args []string) error {
 // failed request is no error. The health report repeats the warnings that are urgent.
 func (x *ctl) warnOfPeerLists() {
 	var c status.Cluster
-	p, err := x.call("GET", api.Path("cluster"), nil)
+	p, err := x.call(ops.GetCluster.At())
 	if err != nil || json.Unmarshal(p, &c) != nil {
 		return
 	}
@@ -231,8 +232,8 @@ func (x *ctl) warnOfPeerLists() {
 }
 
 func (x *ctl) removeNode(args []string) error {
-	retried, err := x.changeMembership("DELETE", args[0], nil)
-	if retried && hasStatus(err, http.StatusNotFound) { // an interrupted attempt may have succeeded
+	retried, err := x.changeMembership(ops.DeleteMember.At(args[0]))
+	if retried && apiclient.IsNotFound(err) { // an interrupted attempt may have succeeded
 		return x.say("node %s is not a member of the cluster", printable(args[0]))
 	}
 	if err != nil {
@@ -247,9 +248,9 @@ const (
 )
 
 // changeMembership repeats an idempotent request while the leader changes.
-func (x *ctl) changeMembership(method, name string, body any) (retried bool, err error) {
+func (x *ctl) changeMembership(call ops.Call) (retried bool, err error) {
 	for deadline := time.Now().Add(membershipTimeout); ; retried = true {
-		_, err = x.call(method, api.Path("cluster", "nodes", name), body)
+		_, err = x.call(call)
 		if !isTemporary(err) || time.Now().After(deadline) {
 			return retried, err
 		}
@@ -263,10 +264,5 @@ func (x *ctl) changeMembership(method, name string, body any) (retried bool, err
 
 // isTemporary reports whether a request may succeed after a leader change has ended.
 func isTemporary(err error) bool {
-	return hasStatus(err, http.StatusServiceUnavailable) || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
-}
-
-func hasStatus(err error, code int) bool {
-	r, ok := errors.AsType[*refusal](err)
-	return ok && r.status == code
+	return apiclient.Status(err) == http.StatusServiceUnavailable || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
 }

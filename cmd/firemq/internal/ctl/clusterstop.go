@@ -4,13 +4,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/internal/cluster/status"
-	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 func (x *ctl) awaitStopVerb() *cobra.Command {
@@ -30,11 +30,11 @@ leader for 15 s, or it is healthy and has fewer than three nodes.`
 func (x *ctl) awaitStop(timeout time.Duration) error {
 	began, shown := time.Now(), ""
 	for {
-		_, err := x.call("POST", api.Path("cluster", "await-stop"), nil)
+		_, err := x.call(ops.AwaitStop.At())
 		if err == nil {
 			return x.sayMayStop()
 		}
-		if r, refused := errors.AsType[*refusal](err); refused && r.status == http.StatusNotFound {
+		if apiclient.IsNotFound(err) {
 			return errors.New("await-stop needs FireMQ 0.2.0 on the node: check that firemq cluster status shows all nodes as reachable and without lag")
 		}
 		if !isTemporary(err) || timeout > 0 && time.Since(began) > timeout {
@@ -55,7 +55,7 @@ func (x *ctl) awaitStop(timeout time.Duration) error {
 // sayMayStop tells a safe stop from one for which waiting cannot help.
 func (x *ctl) sayMayStop() error {
 	var c status.Cluster
-	p, err := x.call("GET", api.Path("cluster"), nil)
+	p, err := x.call(ops.GetCluster.At())
 	if err == nil && json.Unmarshal(p, &c) == nil && c.ID != "" && c.Critical(c.Self) {
 		return x.say("this node may stop, because waiting cannot help; the cluster then has no majority")
 	}

@@ -23,7 +23,7 @@ import (
 	"github.com/firemq/firemq/cmd/firemq/internal/cli"
 	"github.com/firemq/firemq/internal/adminsock"
 	"github.com/firemq/firemq/internal/apiclient"
-	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 // ctl is what all verbs share: where the management API is and who asks.
@@ -70,7 +70,7 @@ Use --json for machine-readable output.`,
 	x.addConnectionFlags(root)
 	root.PersistentFlags().StringVar(&x.vhost, "vhost", "/", "virtual host")
 	root.RegisterFlagCompletionFunc("vhost", func(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-		return x.names(c, api.Path("vhosts")), cobra.ShellCompDirectiveNoFileComp
+		return x.names(c, ops.ListVHosts.At()), cobra.ShellCompDirectiveNoFileComp
 	})
 	root.AddCommand(slices.Concat(x.showVerbs(), x.topologyVerbs(), x.messageVerbs(), x.browseVerbs(), x.transferVerbs(), x.diagnoseVerbs(), x.userVerbs(), x.policyVerbs(), x.shovelVerbs(), x.federationVerbs(), x.brokerVerbs())...)
 	root.AddCommand(slices.Concat(x.superStreamVerbs(), x.kafkaVerbs(), x.mqttVerbs(), x.topicPermissionVerbs(), x.limitVerbs())...)
@@ -128,48 +128,34 @@ var mayBeEmpty = []string{"EXCHANGE", "KEY", "PAYLOAD", "PASSWORD", "TAGS", "PAT
 // completeTimeout is how long a shell waits for names.
 const completeTimeout = time.Second
 
+// completedFrom has the list with the names for an argument.
+var completedFrom = map[string]string{
+	"QUEUE": "queues", "EXCHANGE": "exchanges", "USER": "users", "VHOST": "vhosts", "SHOVEL": "shovels",
+	"UPSTREAM": "upstreams", "UPSTREAM-SET": "upstream-sets", "SUPER-STREAM": "super-streams",
+	"GROUP": "kafka-groups", "POLICY": "policies",
+}
+
 // complete completes arguments in a shell: the names of what the broker has where the use says so.
 func (x *ctl) complete(words []string) cobra.CompletionFunc {
 	return func(c *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 		if len(args) >= len(words) {
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		var path string
-		switch strings.Trim(words[len(args)], "[]") {
-		case "FILE":
+		word := strings.Trim(words[len(args)], "[]")
+		switch {
+		case word == "FILE":
 			return nil, cobra.ShellCompDirectiveDefault
-		case "KIND":
+		case word == "KIND":
 			return listNames, cobra.ShellCompDirectiveNoFileComp
-		case "QUEUE":
-			path = api.Path("queues", x.vhost)
-		case "EXCHANGE":
-			path = api.Path("exchanges", x.vhost)
-		case "USER":
-			path = api.Path("users")
-		case "VHOST":
-			path = api.Path("vhosts")
-		case "SHOVEL":
-			path = api.Path("shovels", x.vhost)
-		case "UPSTREAM":
-			path = api.Path(upstreamsPath, x.vhost)
-		case "UPSTREAM-SET":
-			path = api.Path(upstreamSetsPath, x.vhost)
-		case "SUPER-STREAM":
-			path = api.Path(superStreamsPath, x.vhost)
-		case "GROUP":
-			path = api.Path(kafkaGroupsPath, x.vhost)
-		case "POLICY":
-			path = api.Path("policies", x.vhost)
-		}
-		if path == "" {
+		case completedFrom[word] == "":
 			return nil, cobra.ShellCompDirectiveNoFileComp
 		}
-		return x.names(c, path), cobra.ShellCompDirectiveNoFileComp
+		return x.names(c, lists[completedFrom[word]].call(x.vhost, false)), cobra.ShellCompDirectiveNoFileComp
 	}
 }
 
-// names are those that the API lists at path, for a shell: none if they cannot be had.
-func (x *ctl) names(c *cobra.Command, path string) (names []string) {
+// names are those that the API lists, for a shell: none if they cannot be had.
+func (x *ctl) names(c *cobra.Command, list ops.Call) (names []string) {
 	if cli.FromEnv(x.t.env, c.Flags()) != nil {
 		return nil
 	}
@@ -177,7 +163,7 @@ func (x *ctl) names(c *cobra.Command, path string) (names []string) {
 	defer cancel()
 	c.SetContext(ctx)
 	x.c = c
-	p, err := x.call("GET", path+"?columns=name", nil)
+	p, err := x.call(list.Columns("name"))
 	var all []struct{ Name string }
 	if err != nil || json.Unmarshal(p, &all) != nil {
 		return nil
@@ -199,49 +185,40 @@ func exchangePath(name string) string {
 }
 
 // call sends one request and gives the answer's body. An error is one line for people.
-func (x *ctl) call(method, path string, body any, header ...string) ([]byte, error) {
-	p, _, err := x.exchange(method, path, body, header...)
+func (x *ctl) call(call ops.Call) ([]byte, error) {
+	p, _, err := x.exchange(call)
 	return p, err
 }
 
 // exchange is call with the answer's headers, too.
-func (x *ctl) exchange(method, path string, body any, header ...string) ([]byte, http.Header, error) {
+func (x *ctl) exchange(call ops.Call) ([]byte, http.Header, error) {
 	ctx, stop := interruptible(x.c.Context())
 	defer stop()
-	return x.exchangeContext(ctx, method, path, body, header...)
+	return x.exchangeContext(ctx, call)
 }
 
 // exchangeContext is exchange for a verb that handles interrupts itself.
-func (x *ctl) exchangeContext(ctx context.Context, method, path string, body any, header ...string) ([]byte, http.Header, error) {
+func (x *ctl) exchangeContext(ctx context.Context, call ops.Call) ([]byte, http.Header, error) {
 	ctx, cancel := context.WithTimeout(ctx, ctlTimeout+x.brokerWait)
 	defer cancel()
 	client, err := x.connect()
 	if err != nil {
 		return nil, nil, err
 	}
-	r := apiclient.Request{Method: method, Path: path, Body: body, Header: http.Header{}}
-	for i := 0; i+1 < len(header); i += 2 {
-		r.Header.Set(header[i], header[i+1])
-	}
-	p, responseHeader, err := client.Do(ctx, r)
-	return p, responseHeader, x.explain(err, path)
+	p, responseHeader, err := client.Call(ctx, call)
+	return p, responseHeader, x.explain(err, call)
 }
 
-func decodeResponse(p []byte, v any) error {
-	if err := api.Decode(p, v); err != nil {
-		return fmt.Errorf("invalid response from the management API: %w", err)
-	}
-	return nil
-}
+func (x *ctl) api() apiclient.API { return x.call }
 
 // send returns a successful response, whose body the caller must close.
-func (x *ctl) send(ctx context.Context, method, path string) (*http.Response, error) {
+func (x *ctl) send(ctx context.Context, call ops.Call) (*http.Response, error) {
 	client, err := x.connect()
 	if err != nil {
 		return nil, err
 	}
-	response, err := client.Send(ctx, apiclient.Request{Method: method, Path: path})
-	return response, x.explain(err, path)
+	response, err := client.Send(ctx, apiclient.NewRequest(call))
+	return response, x.explain(err, call)
 }
 
 // connect returns the client that the flags select.
@@ -283,7 +260,7 @@ func baseURL(u *url.URL) string {
 }
 
 // explain adds the fix to an error of the client.
-func (x *ctl) explain(err error, path string) error {
+func (x *ctl) explain(err error, call ops.Call) error {
 	if errors.Is(err, apiclient.ErrInvalidURL) {
 		return usagef("--url %s: %s", x.url, err)
 	}
@@ -297,11 +274,12 @@ func (x *ctl) explain(err error, path string) error {
 	if !ok {
 		return err
 	}
+	r.Text = refused(r, call)
 	pass := x.client.Password
 	if r.WrongPassword() && strings.HasPrefix(pass, "ey") && strings.Count(pass, ".") == 2 {
-		return &refusal{r.Status, "the access token is expired or invalid: set --pass to a new token; the broker's log has the reason"}
+		r.Text = "the access token is expired or invalid: set --pass to a new token; the broker's log has the reason"
 	}
-	return refused(r, path)
+	return r
 }
 
 // unreached is a request without an answer: why, and what to do.
@@ -325,20 +303,12 @@ func unreached(base *url.URL, err error) error {
 	return fmt.Errorf("%s cannot be reached: %w; %s", base.Redacted(), err, to)
 }
 
-// refusal is what the API says when it does not do what was asked.
-type refusal struct {
-	status int
-	text   string
-}
-
-func (r *refusal) Error() string { return r.text }
-
 const wrongPassword = "wrong user or password: set --user and --pass, or use --data as the owner of the data directory"
 
-// refused is an answer to a request of path that is no success.
-func refused(r *apiclient.Refusal, path string) error {
-	status := r.Status
-	text := cmp.Or(missingObject(r.Reason), strings.Join(strings.Fields(r.Error()), " "))
+// refused returns the text for a refusal. It reads the reason where causes share a code, and for
+// the features that older brokers lack.
+func refused(r *apiclient.Refusal, call ops.Call) string {
+	text := strings.Join(strings.Fields(r.Error()), " ")
 	switch {
 	case r.WrongPassword():
 		text = wrongPassword
@@ -348,76 +318,59 @@ func refused(r *apiclient.Refusal, path string) error {
 		text = "the user needs the tag monitoring or administrator"
 	case text == "Not administrator user":
 		text = "the user needs the tag administrator"
-	case text == "vhost_not_found", text == "vhost_or_user_not_found", text == "queue_not_found", text == "exchange_not_found",
-		status == http.StatusNotFound && (r.Code == "Object Not Found" || r.Reason == nil):
-		text = absent(path, text)
-	case strings.Contains(text, "not_integer") && strings.Contains(path, "/messages"):
+	case r.Unexplained():
+		text = notFound(r, call)
+	case strings.Contains(text, "not_integer") && strings.Contains(call.Spec().Route, "/messages"):
 		text = "this broker accepts only ages in whole seconds: round the age, or upgrade the broker"
 	case strings.HasPrefix(text, "allow_drops is not known"), strings.HasPrefix(text, "selection is not known"):
 		text = "this broker does not support --allow-drops and --selection: upgrade it"
 	case strings.HasPrefix(text, "source_queue is not known"), strings.HasPrefix(text, "reason is not known"):
 		text = errNoCauses.Error()
-	case status == http.StatusTooManyRequests:
+	case r.Status == http.StatusTooManyRequests:
 		text += ": wait a second, then retry with the correct --user and --pass"
 	}
-	return &refusal{status, text}
+	return text
 }
 
-// missingObject translates a reason such as ["no_such_user", NAME], and returns "" for any other.
-func missingObject(reason any) string {
-	term, _ := reason.([]any)
-	if len(term) != 2 {
-		return ""
-	}
-	kind, found := strings.CutPrefix(fmt.Sprint(term[0]), "no_such_")
-	if !found {
-		return ""
-	}
-	return fmt.Sprintf("%s %s not found: see firemq ctl list %ss", kind, printable(fmt.Sprint(term[1])), kind)
+// missingKinds has, for each code, the noun, the route's variable with the name, and the list.
+var missingKinds = map[ops.Code]struct{ noun, variable, list string }{
+	ops.VHostNotFound:           {"vhost", "vhost", "vhosts"},
+	ops.UserNotFound:            {"user", "user", "users"},
+	ops.PermissionNotFound:      {"permissions of user", "user", "permissions"},
+	ops.TopicPermissionNotFound: {"topic permissions of user", "user", "topic-permissions"},
+	ops.ConnectionNotFound:      {"connection", "connection", "connections"},
+	ops.QueueNotFound:           {"queue", "queue", "queues"},
+	ops.StreamNotFound:          {"stream", "queue", "streams"},
+	ops.SuperStreamNotFound:     {"super stream", "name", "super-streams"},
+	ops.ExchangeNotFound:        {"exchange", "exchange", "exchanges"},
+	ops.PolicyNotFound:          {"policy", "name", "policies"},
+	ops.ShovelNotFound:          {"shovel", "name", "shovels"},
+	ops.FederationLinkNotFound:  {"federation link", "id", "federation-links"},
+	ops.SessionNotFound:         {"MQTT session", "client_id", "mqtt-sessions"},
 }
 
-// absent says what is not there, by the path of the request and the API's reason: "firemq ctl list" shows what is.
-func absent(path, reason string) string {
-	path, _, _ = strings.Cut(strings.TrimPrefix(path, api.Path("")), "?")
-	parts := strings.Split(strings.TrimPrefix("/"+path, api.PreviewPrefix), "/")[1:]
-	for i := range parts {
-		if p, err := url.PathUnescape(parts[i]); err == nil {
-			parts[i] = printable(p)
-		}
-	}
-	kind, names := parts[0], parts[1:]
-	what := strings.TrimSuffix(kind, "s")
-	if kind == "policies" {
-		what = "policy"
-	}
+// notFound names the object that a code reports as missing.
+func notFound(r *apiclient.Refusal, call ops.Call) string {
+	kind := missingKinds[r.Code]
+	component, _ := call.Name("component")
 	switch {
-	case len(names) == 0:
-	case (kind == "stream" || kind == "kafka") && len(names) > 1:
-		return fmt.Sprintf("vhost %s not found: see firemq ctl list vhosts", names[1])
-	case kind == "refused-messages":
-		return fmt.Sprintf("no link is blocked by the message %s: see firemq ctl diagnose", names[0])
-	case kind == "shovels" && len(names) > 2:
-		return fmt.Sprintf("shovel %s not found in vhost %s: see firemq ctl list shovels", names[2], names[1])
-	case kind == "parameters" && len(names) > 2 && linkNouns[names[0]] != "" && reason != "vhost_not_found":
-		return fmt.Sprintf("%s %s not found in vhost %s: see firemq ctl list %[1]ss", linkNouns[names[0]], names[2], names[1])
-	case kind == "parameters" && len(names) > 1:
-		return fmt.Sprintf("vhost %s not found: see firemq ctl list vhosts", names[1])
-	case kind == "mqtt" && len(names) > 2 && names[0] == "sessions":
-		return fmt.Sprintf("MQTT session %s not found in vhost %s: see firemq ctl list mqtt-sessions", names[2], names[1])
-	case kind == "mqtt" && len(names) > 1:
-		return fmt.Sprintf("vhost %s not found: see firemq ctl list vhosts", names[1])
-	case (kind == "permissions" || kind == "topic-permissions") && len(names) > 1:
-		return fmt.Sprintf("user %s, vhost %s or their permissions not found: see firemq ctl list %s", names[1], names[0], kind)
-	case kind == "user-limits":
-		return fmt.Sprintf("user %s not found: see firemq ctl list users", names[0])
-	case kind == "users" || kind == "connections":
-		return fmt.Sprintf("%s %s not found: see firemq ctl list %s", what, names[0], kind)
-	case kind == "vhosts" || kind == "vhost-limits" || len(names) == 1 || reason == "vhost_not_found":
-		return fmt.Sprintf("vhost %s not found: see firemq ctl list vhosts", names[0])
-	case kind == "queues" || kind == "exchanges" || kind == "policies":
-		return fmt.Sprintf("%s %s not found in vhost %s: see firemq ctl list %s", what, names[1], names[0], kind)
+	case r.Code == ops.PathNotFound:
+		return "this broker does not support the operation: check --url, or upgrade the broker"
+	case r.Code == ops.ParameterNotFound && linkNouns[component] != "":
+		kind.noun, kind.variable, kind.list = linkNouns[component], "name", linkNouns[component]+"s"
 	}
-	return "object not found"
+	name, inPath := call.Name(kind.variable)
+	if !inPath {
+		_, name = r.NamedInReason()
+	}
+	if kind.noun == "" || !inPath && name == "" {
+		return "object not found"
+	}
+	where := ""
+	if vhost, ok := call.Name("vhost"); ok && inPath && r.Code != ops.VHostNotFound && r.Code != ops.UserNotFound {
+		where = " in vhost " + vhost
+	}
+	return printable(fmt.Sprintf("%s %s not found%s: see firemq ctl list %s", kind.noun, name, where, kind.list))
 }
 
 // loaded tells of an import, with a line for each thing that was skipped.
@@ -448,8 +401,13 @@ func (x *ctl) loaded(warnings, notes []string) error {
 }
 
 // change sends a request whose success has nothing to tell but said.
-func (x *ctl) change(method, path string, body any, said string, args ...any) error {
-	if _, err := x.call(method, path, body); err != nil {
+func (x *ctl) change(call ops.Call, said string, args ...any) error {
+	return x.report(x.api().Do(call), said, args...)
+}
+
+// report prints the result of a change, unless it has failed.
+func (x *ctl) report(err error, said string, args ...any) error {
+	if err != nil {
 		return err
 	}
 	return x.say(said, args...)
@@ -478,30 +436,30 @@ func (x *ctl) raw(p []byte) error {
 func (x *ctl) brokerVerbs() []*cobra.Command {
 	var description, queueType, reason string
 	addVHost := x.verb("add-vhost NAME", "Create a vhost and grant the calling user full permissions in it", func(a []string) error {
-		body := map[string]any{"description": description}
-		if queueType != "" {
-			body["default_queue_type"] = queueType
+		var settings apiclient.VHostSettings
+		if x.c.Flags().Changed("description") {
+			settings.Description = &description
 		}
-		return x.change("PUT", api.Path("vhosts", a[0]), body, "vhost %s added", printable(a[0]))
+		if queueType != "" {
+			settings.DefaultQueueType = &queueType
+		}
+		err := x.api().AddVHost(a[0], settings)
+		switch {
+		case !errors.Is(err, apiclient.ErrExists):
+			return x.report(err, "vhost %s added", printable(a[0]))
+		case settings == apiclient.VHostSettings{}:
+			return x.say("vhost %s already exists", printable(a[0]))
+		}
+		return x.report(x.api().ChangeVHost(a[0], settings), "vhost %s updated", printable(a[0]))
 	})
+	addVHost.Long = addVHost.Short + ".\n\nIf the vhost exists, only the settings that you pass are changed."
 	addVHost.Flags().StringVar(&description, "description", "", "description of the vhost")
 	addVHost.Flags().StringVar(&queueType, "default-queue-type", "", "type of queues declared without x-queue-type: classic, quorum or stream")
 	deleteVHost := x.verb("delete-vhost VHOST", "Delete a vhost and all its queues, exchanges and messages", func(a []string) error {
-		return x.destroy("DELETE", api.Path("vhosts", a[0]), nil, "vhost %s deleted", printable(a[0]))
+		return x.destroy(ops.DeleteVHost.At(a[0]), "vhost %s deleted", printable(a[0]))
 	})
-	// trace writes the other settings of the vhost again, because a PUT replaces them.
 	trace := func(on bool, said string) error {
-		p, err := x.call("GET", api.Path("vhosts", x.vhost), nil)
-		if err != nil {
-			return err
-		}
-		var v api.VHost
-		if err := json.Unmarshal(p, &v); err != nil {
-			return fmt.Errorf("invalid response from the management API: %w", err)
-		}
-		return x.change("PUT", api.Path("vhosts", x.vhost), map[string]any{
-			"description": v.Description, "tags": v.Tags, "default_queue_type": v.DefaultQueueType, "tracing": on,
-		}, said, printable(x.vhost))
+		return x.report(x.api().ChangeVHost(x.vhost, apiclient.VHostSettings{Tracing: &on}), said, printable(x.vhost))
 	}
 	traceOn := x.verb("trace-on", "Enable firehose tracing to amq.rabbitmq.trace for a vhost", func([]string) error {
 		return trace(true, "vhost %s is traced")
@@ -509,15 +467,12 @@ func (x *ctl) brokerVerbs() []*cobra.Command {
 	traceOff := x.verb("trace-off", "Disable firehose tracing for a vhost", func([]string) error {
 		return trace(false, "vhost %s is not traced")
 	})
-	// definitions are those of the broker, or of one vhost if --vhost is given.
-	definitions := func() string {
-		if x.c.Flags().Changed("vhost") {
-			return api.Path("definitions", x.vhost)
-		}
-		return api.Path("definitions")
-	}
 	export := x.verb("export [FILE]", "Export the definitions of the broker, or of --vhost, to a file or standard output", func(a []string) error {
-		p, err := x.call("GET", definitions(), nil)
+		call := ops.ExportDefinitions.At()
+		if x.c.Flags().Changed("vhost") {
+			call = ops.ExportVHostDefinitions.At(x.vhost)
+		}
+		p, err := x.call(call)
 		if err != nil {
 			return err
 		}
@@ -538,16 +493,9 @@ func (x *ctl) brokerVerbs() []*cobra.Command {
 		}
 		return x.say("definitions written to %s", a[0])
 	})
-	load := x.importVerb(definitions)
+	load := x.importVerb()
 	closeConnection := x.verb("close-connection CONNECTION", "Close a connection by name", func(a []string) error {
-		header := []string{}
-		if reason != "" {
-			header = []string{"X-Reason", reason}
-		}
-		if _, err := x.call("DELETE", api.Path("connections", a[0]), nil, header...); err != nil {
-			return err
-		}
-		return x.say("connection %s closed", printable(a[0]))
+		return x.change(ops.CloseConnection.With(ops.CloseReason{Reason: reason}, a[0]), "connection %s closed", printable(a[0]))
 	})
 	closeConnection.Flags().StringVar(&reason, "reason", "", "reason to send to the client")
 	return []*cobra.Command{addVHost, x.destructive(deleteVHost), traceOn, traceOff, export, load, closeConnection}

@@ -4,13 +4,14 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net/url"
 	"slices"
 	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/firemq/firemq/internal/apiclient"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -32,7 +33,7 @@ type deadLetters struct {
 func (x *ctl) deadLettersVerb() *cobra.Command {
 	var filter pick
 	c := x.verb("dead-letters QUEUE", "Count the dead letters in a queue by source queue and reason", func(a []string) error {
-		total, err := x.countDeadLetters(api.Path("queues", x.vhost, a[0]), filter.query(x.c))
+		total, err := x.countDeadLetters(a[0], filter.query(x.c))
 		if err != nil {
 			return err
 		}
@@ -49,26 +50,27 @@ func (x *ctl) deadLettersVerb() *cobra.Command {
 	return c
 }
 
-func (x *ctl) countDeadLetters(queuePath string, query url.Values) (*deadLetters, error) {
+func (x *ctl) countDeadLetters(queue string, query ops.BrowseQuery) (*deadLetters, error) {
 	total := &deadLetters{Groups: []*api.DeadLetterGroup{}, byCause: map[[2]string]*api.DeadLetterGroup{}}
+	query.Count = 1 // it must be valid, but has no effect on groups
 	for {
-		p, err := x.call("GET", queuePath+"/dead-letters?"+query.Encode(), nil)
+		p, err := x.call(ops.GroupDeadLetters.With(query, x.vhost, queue))
 		if mayLackRoute(err) { // a missing queue has the same response
-			_, err = x.call("GET", queuePath+"?columns=name", nil)
+			_, err = x.call(ops.GetQueue.At(x.vhost, queue).Columns("name"))
 			err = cmp.Or(err, errNoCauses)
 		}
 		if err != nil {
 			return nil, err
 		}
 		var page api.DeadLetters
-		if err := decodeResponse(p, &page); err != nil {
+		if err := apiclient.Decode(p, &page); err != nil {
 			return nil, err
 		}
 		total.add(&page)
 		if !page.More {
 			return total, nil
 		}
-		query.Set("cursor", page.Cursor)
+		query.Cursor = page.Cursor
 	}
 }
 

@@ -2,21 +2,20 @@ package ctl
 
 import (
 	"fmt"
-	"net/url"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/firemq/firemq/internal/apiclient"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
 func (x *ctl) diagnoseVerbs() []*cobra.Command {
 	var patience time.Duration
 	diagnose := x.verb("diagnose", "Report problems with their causes and fixes", func([]string) error {
-		q := url.Values{"patience": {strconv.Itoa(int(patience.Seconds()))}}
-		p, err := x.call("GET", api.Path("health", "report")+"?"+q.Encode(), nil)
+		p, err := x.call(ops.GetHealthReport.With(ops.ReportQuery{Patience: ops.SetAs[uint](int(patience.Seconds()))}))
 		if err != nil {
 			return err
 		}
@@ -24,8 +23,8 @@ func (x *ctl) diagnoseVerbs() []*cobra.Command {
 			return x.raw(p)
 		}
 		var r api.Report
-		if err := api.Decode(p, &r); err != nil {
-			return fmt.Errorf("invalid response from the management API: %w", err)
+		if err := apiclient.Decode(p, &r); err != nil {
+			return err
 		}
 		return x.diagnosis(&r)
 	})

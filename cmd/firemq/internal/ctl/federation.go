@@ -1,7 +1,6 @@
 package ctl
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 
@@ -9,13 +8,14 @@ import (
 
 	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/internal/linkdef"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
-const (
-	upstreamsPath    = "parameters/" + linkdef.ComponentUpstream
-	upstreamSetsPath = "parameters/" + linkdef.ComponentUpstreamSet
-)
+// ofComponent fixes the first name of a list of parameters.
+func ofComponent(list ops.Locator, component string) ops.Locator {
+	return func(vhost ...string) ops.Call { return list(append([]string{component}, vhost...)...) }
+}
 
 // linkNouns are ctl's names for the parameter components of federation.
 var linkNouns = map[string]string{linkdef.ComponentUpstream: "upstream", linkdef.ComponentUpstreamSet: "upstream-set"}
@@ -29,7 +29,7 @@ func (x *ctl) federationVerbs() []*cobra.Command {
 	set.Example = `  firemq ctl set-upstream-set regions '[{"upstream": "east"}, {"upstream": "west"}]'`
 	remove := func(component string) func([]string) error {
 		return func(a []string) error {
-			return x.change("DELETE", api.Path("parameters", component, x.vhost, a[0]), nil, "%s %s deleted", linkNouns[component], printable(a[0]))
+			return x.change(ops.DeleteParameter.At(component, x.vhost, a[0]), "%s %s deleted", linkNouns[component], printable(a[0]))
 		}
 	}
 	return []*cobra.Command{
@@ -42,21 +42,15 @@ func (x *ctl) federationVerbs() []*cobra.Command {
 }
 
 func (x *ctl) restartFederationLink(id string) error {
-	p, err := x.call("GET", api.Path("federation-links")+"?columns=id,vhost,node", nil)
-	if err != nil {
-		return err
-	}
 	var links []api.FederationLink
-	err = json.Unmarshal(p, &links)
-	if err != nil {
-		return fmt.Errorf("invalid response from the management API: %w", err)
+	if err := x.api().Read(ops.ListFederationLinks.At().Columns("id,vhost,node"), &links); err != nil {
+		return err
 	}
 	i := slices.IndexFunc(links, func(l api.FederationLink) bool { return l.ID == id })
 	if i < 0 {
 		return fmt.Errorf("federation link %s not found: see firemq ctl list federation-links --all-vhosts", printable(id))
 	}
-	path := api.Path("federation-links", "vhost", links[i].VHost, id, links[i].Node, "restart")
-	return x.change("DELETE", path, nil, "federation link %s restarted", printable(id))
+	return x.change(ops.RestartFederationLink.At(links[i].VHost, id, links[i].Node), "federation link %s restarted", printable(id))
 }
 
 // hideUpstreamCredentials replaces the URIs in an upstream's row by their form in a link's status.

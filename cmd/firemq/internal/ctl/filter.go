@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,6 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/firemq/firemq/internal/ops"
 )
 
 // pick is what chooses messages: the flags of a search.
@@ -102,39 +102,41 @@ func (p *pick) checkReason() error {
 	return usagef("unknown --reason %q: use one of %s, or add --regex", p.reason, strings.Join(known, ", "))
 }
 
-// object is the filter as a body of a request has it, empty for none.
-func (p *pick) object(c *cobra.Command) map[string]any {
-	m := make(map[string]any)
-	for name, v := range map[string]string{"body": p.body, "key": p.key, "exchange": p.exchange, "source-queue": p.sourceQueue, "reason": p.reason} {
-		if c.Flags().Changed(name) {
-			if name == "key" {
-				name = "routing_key"
-			}
-			m[strings.ReplaceAll(name, "-", "_")] = v
+// object is the filter as a body of a request has it, or nil if there is no condition.
+func (p *pick) object(c *cobra.Command) *ops.MessageFilter {
+	if len(p.uses)+len(p.headers)+len(p.properties) == 0 {
+		return nil
+	}
+	text := func(flag, value string) *string {
+		if !c.Flags().Changed(flag) {
+			return nil
 		}
+		return &value
+	}
+	seconds := func(flag string, age ageFlag) ops.Raw[float64] {
+		if !c.Flags().Changed(flag) {
+			return ops.Raw[float64]{}
+		}
+		return ops.SetAs[float64](json.Number(age.String()))
+	}
+	f := &ops.MessageFilter{
+		Body: text("body", p.body), RoutingKey: text("key", p.key), Exchange: text("exchange", p.exchange),
+		SourceQueue: text("source-queue", p.sourceQueue), Reason: text("reason", p.reason),
+		OlderThan: seconds("older-than", p.olderThan), NewerThan: seconds("newer-than", p.newerThan),
+		Headers: conditions(p.headers), Properties: conditions(p.properties), UseRegex: p.regex,
 	}
 	if p.exchange == exchangePath("") { // older brokers know only the empty name
-		m["exchange"] = ""
+		f.Exchange = new("")
 	}
-	for key, list := range map[string][]string{"headers": p.headers, "properties": p.properties} {
-		if len(list) > 0 {
-			m[key] = conditions(list)
-		}
-	}
-	for name, age := range map[string]ageFlag{"older-than": p.olderThan, "newer-than": p.newerThan} {
-		if c.Flags().Changed(name) {
-			m[strings.ReplaceAll(name, "-", "_")] = json.Number(age.String())
-		}
-	}
-	if len(m) > 0 && p.regex {
-		m["use_regex"] = true
-	}
-	return m
+	return f
 }
 
 // conditions groups NAME and NAME=VALUE by name. It uses a list only for several values, because
 // older brokers refuse lists.
 func conditions(pairs []string) map[string]any {
+	if len(pairs) == 0 {
+		return nil
+	}
 	byName := make(map[string]any)
 	for _, pair := range withoutImplied(pairs) {
 		name, value, given := strings.Cut(pair, "=")
@@ -162,17 +164,15 @@ func withoutImplied(pairs []string) []string {
 }
 
 // query is the filter as a URL has it.
-func (p *pick) query(c *cobra.Command) url.Values {
-	q := make(url.Values)
-	for name, v := range p.object(c) {
-		switch name {
-		case "headers":
-			q["header"] = withoutImplied(p.headers)
-		case "properties":
-			q["property"] = withoutImplied(p.properties)
-		default:
-			q.Set(name, fmt.Sprint(v))
-		}
+func (p *pick) query(c *cobra.Command) ops.BrowseQuery {
+	f := cmp.Or(p.object(c), &ops.MessageFilter{})
+	q := ops.BrowseQuery{
+		Body: f.Body, RoutingKey: f.RoutingKey, Exchange: f.Exchange, SourceQueue: f.SourceQueue, Reason: f.Reason,
+		OlderThan: f.OlderThan, NewerThan: f.NewerThan,
+		Headers: withoutImplied(p.headers), Properties: withoutImplied(p.properties),
+	}
+	if f.UseRegex {
+		q.UseRegex = ops.Set(true)
 	}
 	return q
 }

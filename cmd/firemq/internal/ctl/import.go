@@ -13,12 +13,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/internal/jsonobject"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
-// importVerb is "ctl import". definitions returns the API path for the selected vhost.
-func (x *ctl) importVerb(definitions func() string) *cobra.Command {
+// importVerb is "ctl import".
+func (x *ctl) importVerb() *cobra.Command {
 	var strict bool
 	load := x.verb("import [FILE]", "Load definitions of FireMQ or RabbitMQ from a file, a directory or standard input", func(a []string) error {
 		var p []byte
@@ -38,18 +40,18 @@ func (x *ctl) importVerb(definitions func() string) *cobra.Command {
 		if _, err := api.Document(p); err != nil {
 			return fmt.Errorf("%s was not loaded: %w", name, err)
 		}
-		path := definitions()
+		var in ops.Import
 		if x.dryRun || strict {
-			if err := x.checkImport(path, p, strict); err != nil {
+			if err := x.checkImport(p, strict); err != nil {
 				return fmt.Errorf("%s was not loaded: %w", name, err)
 			}
 			if x.dryRun {
 				return nil
 			}
-			path += "?strict=true"
+			in.Strict = ops.Set(true)
 		}
-		_, header, err := x.perform("POST", path, p)
-		if no, ok := errors.AsType[*refusal](err); ok && no.status == http.StatusBadRequest {
+		_, header, err := x.perform(x.importCall(in, p))
+		if apiclient.Status(err) == http.StatusBadRequest {
 			return fmt.Errorf("%s was not loaded: %w", name, err)
 		} else if err != nil {
 			return err
@@ -62,19 +64,33 @@ func (x *ctl) importVerb(definitions func() string) *cobra.Command {
 	return load
 }
 
+func (x *ctl) importCall(in ops.Import, document []byte) ops.Call {
+	call := ops.ImportDefinitions.With(in)
+	if x.c.Flags().Changed("vhost") {
+		call = ops.ImportVHostDefinitions.With(in, x.vhost)
+	}
+	call.Document = document
+	return call
+}
+
 // checkImport asks the broker for a compatibility report, and prints it in a dry run.
-func (x *ctl) checkImport(path string, document []byte, strict bool) error {
+func (x *ctl) checkImport(document []byte, strict bool) error {
 	// The preview also has the report, but older brokers have only this route.
-	p, err := x.call("POST", strings.Replace(path, "definitions", "check-definitions", 1), document)
+	call := ops.CheckDefinitions.At()
+	if x.c.Flags().Changed("vhost") {
+		call = ops.CheckVHostDefinitions.At(x.vhost)
+	}
+	call.Document = document
+	p, err := x.call(call)
 	if err != nil {
 		return err
 	}
 	var report api.ImportReport
-	if err := decodeResponse(p, &report); err != nil {
+	if err := apiclient.Decode(p, &report); err != nil {
 		return err
 	}
 	if x.dryRun {
-		if err := x.previewImport(path, document, report); err != nil {
+		if err := x.previewImport(document, report); err != nil {
 			return err
 		}
 	}
@@ -84,10 +100,10 @@ func (x *ctl) checkImport(path string, document []byte, strict bool) error {
 	return nil
 }
 
-func (x *ctl) previewImport(path string, document []byte, report api.ImportReport) error {
+func (x *ctl) previewImport(document []byte, report api.ImportReport) error {
 	var losses string
 	var exceeded error
-	preview, err := x.preview("POST", path, document)
+	preview, err := x.preview(x.importCall(ops.Import{}, document))
 	switch {
 	case errors.Is(err, errNoPreviews) && !x.guarded():
 		fmt.Fprintln(x.t.err, "warning: lost messages were not computed, because this broker does not support previews")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -20,23 +21,23 @@ func (x *ctl) inventoryVerb() *cobra.Command {
 			return usagef("specify either a queue or --exchange")
 		case ofExchange:
 			name := exchangePath(exchange)
-			return x.inventory(api.Path("inventory", x.vhost, "exchanges", name), api.Path("exchanges", x.vhost, name))
+			return x.inventory(ops.GetExchangeInventory.At(x.vhost, name), ops.GetExchange.At(x.vhost, name))
 		case len(a) > 0:
-			return x.inventory(api.Path("inventory", x.vhost, "queues", a[0]), api.Path("queues", x.vhost, a[0]))
+			return x.inventory(ops.GetQueueInventory.At(x.vhost, a[0]), ops.GetQueue.At(x.vhost, a[0]))
 		}
-		return x.inventory(api.Path("inventory", x.vhost), api.Path("exchanges", x.vhost))
+		return x.inventory(ops.GetVHostInventory.At(x.vhost), ops.ListVHostExchanges.At(x.vhost))
 	})
 	c.Flags().StringVar(&exchange, "exchange", "", "count the delayed messages that this `exchange` holds")
 	return c
 }
 
-// inventory prints the contents at path. Every release serves objectPath, so it tells a missing object
+// inventory prints the contents of an object. Every release serves object, so it tells a missing object
 // from an older broker.
-func (x *ctl) inventory(path, objectPath string) error {
+func (x *ctl) inventory(call, object ops.Call) error {
 	var contents api.Contents
-	decoded, err := x.fetch("GET", path, nil, &contents)
+	decoded, err := x.fetch(call, &contents)
 	if mayLackRoute(err) {
-		_, err = x.call("GET", objectPath+"?columns=name", nil)
+		_, err = x.call(object.Columns("name"))
 		return cmp.Or(err, errors.New("this broker has no inventory: upgrade it, or see firemq ctl list queues"))
 	}
 	if !decoded {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 func (x *ctl) limitVerbs() []*cobra.Command {
@@ -38,13 +38,16 @@ func (x *ctl) changeLimit(kind, owner string, known, args []string) error {
 	if !slices.Contains(known, limit) {
 		return usagef("unknown %s limit %q: use %s", kind, limit, strings.Join(known, " or "))
 	}
-	path := api.Path(kind+"-limits", owner, limit)
+	put, remove := &ops.PutUserLimit, &ops.DeleteUserLimit
+	if kind == "vhost" {
+		put, remove = &ops.PutVHostLimit, &ops.DeleteVHostLimit
+	}
 	if len(args) == 1 {
-		return x.change("DELETE", path, nil, "%s of %s %s cleared", limit, kind, printable(owner))
+		return x.change(remove.At(owner, limit), "%s of %s %s cleared", limit, kind, printable(owner))
 	}
 	value, err := strconv.ParseUint(args[1], 10, 31)
 	if err != nil {
 		return usagef("invalid value %q: use a whole number from 0, or firemq ctl clear-%s-limit for no limit", args[1], kind)
 	}
-	return x.change("PUT", path, map[string]any{"value": value}, "%s of %s %s set to %d", limit, kind, printable(owner), value)
+	return x.change(put.With(ops.Limit{Value: ops.Set(int(value))}, owner, limit), "%s of %s %s set to %d", limit, kind, printable(owner), value)
 }

@@ -1,23 +1,16 @@
 package ctl
 
 import (
-	"encoding/json"
-	"fmt"
-
 	"github.com/spf13/cobra"
 
-	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 func (x *ctl) acknowledgeLossesVerb() *cobra.Command {
 	c := x.verb("acknowledge-losses", "Accept the loss of messages on the disk or in the bucket", func([]string) error {
-		body, err := x.call("DELETE", api.Path("losses"), nil)
-		if err != nil {
+		var result ops.Acknowledged
+		if err := x.api().Read(ops.AcknowledgeLosses.At(), &result); err != nil {
 			return err
-		}
-		var result struct{ Acknowledged int }
-		if err := json.Unmarshal(body, &result); err != nil {
-			return fmt.Errorf("invalid response from the management API: %w", err)
 		}
 		if result.Acknowledged == 1 {
 			return x.say("1 loss acknowledged")

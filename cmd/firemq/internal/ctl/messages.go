@@ -5,14 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/url"
-	"strconv"
 	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/firemq/firemq/cmd/firemq/internal/cli"
+	"github.com/firemq/firemq/internal/apiclient"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -25,33 +25,31 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 		p                     pick
 	)
 	// page gets one page; n is how many messages are still wanted.
-	page := func(queue string, q url.Values, n int) (*api.Browse, error) {
+	page := func(queue string, q ops.BrowseQuery, n int) (*api.Browse, error) {
 		size := 1000
-		if q.Get("offset") == "last" { // the count also determines the start
+		if q.Offset.Text() == "last" { // the count also determines the start
 			size = maxPeek
 		}
-		q.Set("count", strconv.Itoa(min(n, size)))
-		answer, err := x.call("GET", api.Path("queues", x.vhost, queue, "messages")+"?"+q.Encode(), nil)
+		q.Count = min(n, size)
+		answer, err := x.call(ops.BrowseQueue.With(q, x.vhost, queue))
 		if err != nil {
 			return nil, err
 		}
 		b := new(api.Browse)
-		if err := api.Decode(answer, b); err != nil {
-			return nil, fmt.Errorf("invalid response from the management API: %w", err)
+		if err := apiclient.Decode(answer, b); err != nil {
+			return nil, err
 		}
-		if (q.Has("source_queue") || q.Has("reason")) && !b.ByCause {
+		if (q.SourceQueue != nil || q.Reason != nil) && !b.ByCause {
 			return nil, errNoCauses
 		}
 		return b, nil
 	}
-	look := func(queue string, q url.Values) error {
-		q.Set("state", state)
-		q.Set("truncate", strconv.Itoa(truncate))
-		if cursor != "" {
-			q.Set("cursor", cursor)
-		}
+	look := func(queue string, q ops.BrowseQuery) error {
+		q.State = &state
+		q.Truncate = &truncate
+		q.Cursor = cursor
 		if offset != "" {
-			q.Set("offset", offset)
+			q.Offset = ops.Set(offset)
 		}
 		var all api.Browse
 		for {
@@ -69,8 +67,8 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 			if !b.More || len(all.Messages) >= count {
 				break
 			}
-			q.Set("cursor", b.Cursor)
-			q.Del("offset")
+			q.Cursor = b.Cursor
+			q.Offset = ops.Raw[string]{}
 		}
 		if x.asJSON {
 			if all.Messages == nil {
@@ -106,7 +104,7 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 		return c
 	}
 	browse := common(x.verb("browse QUEUE", "List the messages of a queue or stream without consuming them", func(a []string) error {
-		return look(a[0], make(url.Values))
+		return look(a[0], ops.BrowseQuery{})
 	}))
 	browse.Example = `  firemq ctl browse orders --count 5
   firemq ctl browse events --offset last
@@ -114,10 +112,10 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 	search := common(x.verb("search QUEUE", "Search the messages of a queue or stream without consuming them", func(a []string) error {
 		q := p.query(x.c)
 		if x.c.Flags().Changed("record-key") {
-			q.Set("record_key", recordKey)
-			q.Set("use_regex", strconv.FormatBool(p.regex))
+			q.RecordKey = &recordKey
+			q.UseRegex = ops.Set(p.regex)
 		}
-		if len(q) == 0 {
+		if q.RecordKey == nil && p.object(x.c) == nil {
 			return usagef("specify a filter such as --body, --key or --header: see %s --help", x.c.CommandPath())
 		}
 		return look(a[0], q)
@@ -125,7 +123,7 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 	p.flags(search)
 	search.Flags().StringVar(&recordKey, "record-key", "", "in a stream, match the `key` that Kafka consumers see")
 	unacked := x.verb("unacked QUEUE", "List unacknowledged messages, oldest delivery first", func(a []string) error {
-		p, err := x.call("GET", api.Path("queues", x.vhost, a[0], "unacked")+"?count="+strconv.Itoa(count), nil)
+		p, err := x.call(ops.ListUnacked.With(ops.UnackedQuery{Count: count}, x.vhost, a[0]))
 		if err != nil {
 			return err
 		}
@@ -133,8 +131,8 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 			return x.raw(p)
 		}
 		var list []api.UnackedMessage
-		if err := api.Decode(p, &list); err != nil {
-			return fmt.Errorf("invalid response from the management API: %w", err)
+		if err := apiclient.Decode(p, &list); err != nil {
+			return err
 		}
 		w := tabwriter.NewWriter(x.t.out, 0, 0, 2, ' ', 0)
 		fmt.Fprintln(w, "SEQUENCE\tUNACKED FOR\tCONSUMER\tCONNECTION\tCHANNEL\tUSER\tREDELIVERED\tBYTES")
@@ -200,15 +198,15 @@ func (x *ctl) messageVerbs() []*cobra.Command {
 		var p []byte
 		var err error
 		if take {
-			p, err = x.call("POST", api.Path("queues", x.vhost, a[0], "get"), map[string]any{"count": count, "ackmode": "ack_requeue_false", "encoding": "auto"})
+			p, err = x.call(ops.GetMessages.With(ops.Fetch{Count: count, AckMode: "ack_requeue_false", Encoding: "auto"}, x.vhost, a[0]))
 		} else {
 			p, err = x.peek(a[0], count)
 		}
 		if err != nil {
 			return err
 		}
-		return x.show(p, []column{{"EXCHANGE", "exchange"}, {"KEY", "routing_key"}, {"REDELIVERED", "redelivered"}, {"BYTES", "payload_bytes"},
-			{"PROPERTIES", "properties"}, {"PAYLOAD", "payload"}})
+		return x.show(p, []column{{"EXCHANGE", "exchange", always}, {"KEY", "routing_key", always}, {"REDELIVERED", "redelivered", always}, {"BYTES", "payload_bytes", always},
+			{"PROPERTIES", "properties", always}, {"PAYLOAD", "payload", always}})
 	})
 	get.Flags().IntVar(&count, "count", 1, "maximum number of messages")
 	get.Flags().BoolVar(&take, "take", false, "remove the messages from the queue")
@@ -230,17 +228,17 @@ func (x *ctl) messageVerbs() []*cobra.Command {
 		if err != nil {
 			return err
 		}
-		props := map[string]any{"headers": h}
+		props := ops.MessageProperties{Headers: h}
 		if !transient {
-			props["delivery_mode"] = 2
+			props.DeliveryMode = new(2)
 		}
-		p, err := x.call("POST", api.Path("exchanges", x.vhost, exchangePath(a[0]), "publish"), map[string]any{
-			"routing_key": a[1], "properties": props, "payload": payload, "payload_encoding": "base64",
-		})
+		p, err := x.call(ops.Publish.With(ops.NewMessage{
+			RoutingKey: a[1], Properties: ops.Set(props), Payload: ops.SetAs[string](payload), PayloadEncoding: ops.Set("base64"),
+		}, x.vhost, exchangePath(a[0])))
 		if err != nil {
 			return err
 		}
-		var r struct{ Routed bool }
+		var r ops.Routed
 		if err := json.Unmarshal(p, &r); err != nil {
 			return fmt.Errorf("invalid response from the management API: %w", err)
 		}
@@ -263,7 +261,7 @@ func (x *ctl) messageVerbs() []*cobra.Command {
 // mentionRetained points to the dead letters that a list of ready messages omits.
 func (x *ctl) mentionRetained(queue string) error {
 	var q api.Queue
-	p, err := x.call("GET", api.Path("queues", x.vhost, queue)+"?columns=messages_dlx", nil)
+	p, err := x.call(ops.GetQueue.At(x.vhost, queue).Columns("messages_dlx"))
 	if err != nil || api.Decode(p, &q) != nil || q.MessagesDLX == 0 {
 		return nil // the listing itself succeeded
 	}

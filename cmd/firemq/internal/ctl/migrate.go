@@ -3,22 +3,20 @@ package ctl
 import (
 	"cmp"
 	"context"
-	"errors"
-	"net/http"
 	"net/url"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/firemq/firemq/cmd/firemq/internal/migrate"
-	"github.com/firemq/firemq/internal/apiclient"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 // NewMigrate returns "firemq migrate".
 func NewMigrate(p Process) *cobra.Command {
-	x := migrateCommand{newCtl(p)}
+	x := newCtl(p)
 	var o migrate.Options
-	c := x.verb("migrate", "Copy the definitions of a running RabbitMQ and move its messages", func([]string) error { return x.run(o) })
+	c := x.verb("migrate", "Copy the definitions of a running RabbitMQ and move its messages", func([]string) error { return x.migrate(o) })
 	c.Long = `Migrate prints a compatibility report for a running RabbitMQ broker and asks for confirmation.
 It then copies the definitions to FireMQ, moves the queued messages with shovels, and copies streams.
 It waits for delayed and unacknowledged messages, and prints the balance of each queue and stream.
@@ -54,40 +52,20 @@ run the command again. Both users need the administrator tag.`
 	return c
 }
 
-// migrateCommand implements migrate.Command.
-type migrateCommand struct{ *ctl }
-
-func (x migrateCommand) run(o migrate.Options) error {
+func (x *ctl) migrate(o migrate.Options) error {
+	client, err := x.connect()
+	if err != nil {
+		return err
+	}
 	o.VHost, o.JSON = x.vhost, x.asJSON
 	o.In, o.Out, o.Err = x.t.in, x.t.out, x.t.err
 	o.IsTerminal = isTerminal(x.t.err)
-	err := migrate.Run(x.c.Context(), x, o)
-	if _, invalid := errors.AsType[migrate.UsageError](err); invalid {
-		return usagef("%s", err)
+	o.Say = x.say
+	to := migrate.Destination{Client: client, URL: *x.base}
+	to.URL.User = cmp.Or(to.URL.User, url.UserPassword(x.user, x.pass))
+	to.Call = func(ctx context.Context, call ops.Call) ([]byte, error) {
+		x.c.SetContext(ctx)
+		return x.call(call)
 	}
-	return err
+	return migrate.Run(x.c.Context(), to, o)
 }
-
-func (x migrateCommand) HTTPClient() (*http.Client, error) { return x.tls.HTTPClient() }
-
-func (x migrateCommand) Destination() (*apiclient.Client, url.URL, error) {
-	client, err := x.connect()
-	if err != nil {
-		return nil, url.URL{}, err
-	}
-	management := *x.base
-	management.User = cmp.Or(management.User, url.UserPassword(x.user, x.pass))
-	return client, management, nil
-}
-
-func (x migrateCommand) Call(ctx context.Context, method, path string, body any) ([]byte, error) {
-	x.c.SetContext(ctx)
-	return x.call(method, path, body)
-}
-
-func (migrateCommand) IsNotFound(err error) bool {
-	r, ok := errors.AsType[*refusal](err)
-	return ok && r.status == http.StatusNotFound
-}
-
-func (x migrateCommand) Say(format string, args ...any) error { return x.say(format, args...) }

@@ -1,17 +1,19 @@
 package ctl
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
-	"net/url"
 	"strconv"
 	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/firemq/firemq/internal/apiclient"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -28,8 +30,8 @@ func (x *ctl) mqttVerbs() []*cobra.Command {
 
 // fetch sends a request and decodes its response into v. With --json it prints the response instead,
 // and returns false.
-func (x *ctl) fetch(method, path string, body, v any) (decoded bool, err error) {
-	p, err := x.call(method, path, body)
+func (x *ctl) fetch(call ops.Call, v any) (decoded bool, err error) {
+	p, err := x.call(call)
 	if err != nil {
 		return false, err
 	}
@@ -44,7 +46,7 @@ func (x *ctl) fetch(method, path string, body, v any) (decoded bool, err error) 
 
 func (x *ctl) mqttSession(clientID string) error {
 	var s api.MQTTSessionDetail
-	decoded, err := x.fetch("GET", api.Path("mqtt", "sessions", x.vhost, clientID), nil, &s)
+	decoded, err := x.fetch(ops.GetMQTTSession.At(x.vhost, clientID), &s)
 	if !decoded {
 		return err
 	}
@@ -104,27 +106,25 @@ func describeWill(w *api.MQTTWill) string {
 }
 
 var retainedMessageColumns = []column{
-	{"TOPIC", "topic"}, {"BYTES", "payload_bytes"}, {"QOS", "qos"}, {"PUBLISHER", "client_id"},
-	{"ENCODING", "payload_encoding"}, {"PAYLOAD", "payload"},
+	{"TOPIC", "topic", always}, {"BYTES", "payload_bytes", always}, {"QOS", "qos", always}, {"PUBLISHER", "client_id", always},
+	{"ENCODING", "payload_encoding", always}, {"PAYLOAD", "payload", always},
 }
 
 func (x *ctl) retainedVerb() *cobra.Command {
 	var page, size, truncate int
 	var largest bool
 	c := x.verb("retained [FILTER]", "List the retained MQTT messages that match a topic filter, or all", func(a []string) error {
-		query := url.Values{
-			"topic_filter": a, "page": {strconv.Itoa(page)}, "page_size": {strconv.Itoa(size)}, "truncate": {strconv.Itoa(truncate)},
-		}
+		call := ops.ListRetained.With(ops.RetainedQuery{TopicFilter: cmp.Or(a...), Truncate: &truncate}, x.vhost)
+		call.Common.PageQuery = ops.PageQuery{Page: ops.Set(page), PageSize: ops.Set(size)}
 		if largest {
-			query.Set("sort", "payload_bytes")
-			query.Set("sort_reverse", "true")
+			call.Common.SortQuery = largestFirst("payload_bytes")
 		}
 		var response struct {
 			Items json.RawMessage `json:"items"`
 			Count int             `json:"filtered_count"`
 			Pages int             `json:"page_count"`
 		}
-		decoded, err := x.fetch("GET", api.Path("mqtt", "retained", x.vhost)+"?"+query.Encode(), nil, &response)
+		decoded, err := x.fetch(call, &response)
 		if !decoded {
 			return err
 		}
@@ -145,13 +145,13 @@ func (x *ctl) retainedVerb() *cobra.Command {
 }
 
 func (x *ctl) deleteRetained(filter string) error {
-	body := map[string]string{"topic_filter": filter}
-	p, _, err := x.perform("POST", api.Path("mqtt", "retained", x.vhost, "delete"), body)
+	body := ops.RetainedSelection{TopicFilter: filter}
+	p, _, err := x.perform(ops.DeleteRetained.With(body, x.vhost))
 	if err != nil {
 		return err
 	}
 	var done api.RetainedDeletion
-	if err := decodeResponse(p, &done); err != nil {
+	if err := apiclient.Decode(p, &done); err != nil {
 		return err
 	}
 	kept := retainedKept(&done, "deleted")

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"strconv"
 
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -18,15 +18,14 @@ func (x *ctl) peek(queue string, count int) ([]byte, error) {
 	if count < 0 || count > maxPeek {
 		count = maxPeek
 	}
-	path := api.Path("queues", x.vhost, queue)
 	var page api.Browse
-	if err := x.getJSON(path+"/messages?count="+strconv.Itoa(max(count, 1)), &page); err != nil {
+	if err := x.api().Read(ops.BrowseQueue.With(ops.BrowseQuery{Count: max(count, 1)}, x.vhost, queue), &page); err != nil {
 		return nil, err
 	}
 	var depth struct {
 		Ready int `json:"messages_ready"`
 	}
-	if err := x.getJSON(path+"?columns=messages_ready", &depth); err != nil {
+	if err := x.api().Read(ops.GetQueue.At(x.vhost, queue).Columns("messages_ready"), &depth); err != nil {
 		return nil, err
 	}
 	list := []api.Message{}
@@ -45,15 +44,4 @@ func (x *ctl) peek(queue string, count int) ([]byte, error) {
 	e.SetEscapeHTML(false)
 	err := e.Encode(list)
 	return out.Bytes(), err
-}
-
-func (x *ctl) getJSON(path string, v any) error {
-	body, err := x.call("GET", path, nil)
-	if err != nil {
-		return err
-	}
-	if err := api.Decode(body, v); err != nil {
-		return fmt.Errorf("invalid response from the management API: %w", err)
-	}
-	return nil
 }

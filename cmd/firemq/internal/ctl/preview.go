@@ -10,6 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/firemq/firemq/internal/apiclient"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -43,8 +45,8 @@ func (x *ctl) guarded() bool { return x.c.Flags().Changed(api.MaxLostParameter) 
 
 // destroy is change for a destructive verb. The loss goes to standard error, because scripts compare
 // the line on standard output.
-func (x *ctl) destroy(method, path string, body any, said string, args ...any) error {
-	_, header, err := x.perform(method, path, body)
+func (x *ctl) destroy(call ops.Call, said string, args ...any) error {
+	_, header, err := x.perform(call)
 	if err != nil {
 		return err
 	}
@@ -61,12 +63,12 @@ func (x *ctl) destroy(method, path string, body any, said string, args ...any) e
 
 // perform is exchange for a destructive verb. A dry run prints the preview instead, and returns
 // errPreviewed or the error that the action would have.
-func (x *ctl) perform(method, path string, body any) ([]byte, http.Header, error) {
+func (x *ctl) perform(call ops.Call) ([]byte, http.Header, error) {
 	if !x.dryRun && !x.guarded() {
-		return x.exchange(method, path, body)
+		return x.exchange(call)
 	}
 	// An older broker would ignore max-lost. It refuses the preview.
-	preview, err := x.preview(method, path, body)
+	preview, err := x.preview(call)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -77,16 +79,14 @@ func (x *ctl) perform(method, path string, body any) ([]byte, http.Header, error
 	if preview.AtRisk > 0 {
 		fmt.Fprintf(x.t.err, "warning: %s can be lost later, which --max-lost does not count\n", count(preview.AtRisk, "message"))
 	}
-	separator := "?"
-	if strings.Contains(path, "?") {
-		separator = "&"
-	}
-	return x.exchange(method, fmt.Sprintf("%s%s%s=%d", path, separator, api.MaxLostParameter, x.maxLost), body)
+	call.Common.MaxLost = ops.Set(x.maxLost)
+	return x.exchange(call)
 }
 
 // preview asks the broker what a request would do.
-func (x *ctl) preview(method, path string, body any) (*api.Preview, error) {
-	p, header, err := x.exchange(method, strings.Replace(path, "/api", "/api"+api.PreviewPrefix, 1), body)
+func (x *ctl) preview(call ops.Call) (*api.Preview, error) {
+	call.Preview = true
+	p, header, err := x.exchange(call)
 	if (err == nil || mayLackRoute(err)) && header.Get(api.PreviewHeader) == "" {
 		return nil, errNoPreviews
 	}
@@ -94,12 +94,11 @@ func (x *ctl) preview(method, path string, body any) (*api.Preview, error) {
 		return nil, err
 	}
 	preview := new(api.Preview)
-	return preview, decodeResponse(p, preview)
+	return preview, apiclient.Decode(p, preview)
 }
 
 func mayLackRoute(err error) bool {
-	r, refused := errors.AsType[*refusal](err)
-	return refused && (r.status == http.StatusNotFound || r.status == http.StatusMethodNotAllowed)
+	return apiclient.IsNotFound(err) || apiclient.Status(err) == http.StatusMethodNotAllowed
 }
 
 func (x *ctl) checkMaxLost(p *api.Preview) error {

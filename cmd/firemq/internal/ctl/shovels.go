@@ -2,13 +2,12 @@ package ctl
 
 import (
 	"encoding/json"
-	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/firemq/firemq/internal/linkdef"
-	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 func (x *ctl) shovelVerbs() []*cobra.Command {
@@ -18,11 +17,11 @@ func (x *ctl) shovelVerbs() []*cobra.Command {
 	return []*cobra.Command{
 		set,
 		x.verb("restart-shovel SHOVEL", "Reconnect a shovel", func(a []string) error {
-			return x.change("DELETE", api.Path("shovels", "vhost", x.vhost, a[0], "restart"), nil, "shovel %s restarted", printable(a[0]))
+			return x.change(ops.RestartShovel.At(x.vhost, a[0]), "shovel %s restarted", printable(a[0]))
 		}),
 		x.setAsideVerb(),
 		x.verb("delete-shovel SHOVEL", "Stop and delete a shovel", func(a []string) error {
-			return x.change("DELETE", api.Path("shovels", "vhost", x.vhost, a[0]), nil, "shovel %s deleted", printable(a[0]))
+			return x.change(ops.DeleteShovel.At(x.vhost, a[0]), "shovel %s deleted", printable(a[0]))
 		}),
 	}
 }
@@ -31,14 +30,9 @@ func (x *ctl) setAsideVerb() *cobra.Command {
 	var discard bool
 	c := x.verb("set-aside ID", "Reject the message that blocks a shovel or federation link, so that its source dead-letters it",
 		func(a []string) error {
-			p, err := x.call("POST", api.Path("refused-messages", a[0], "set-aside"), map[string]any{"discard": discard})
-			if err != nil {
+			var response ops.SetAsideResult
+			if err := x.api().Read(ops.SetMessageAside.With(ops.SetAside{Discard: discard}, a[0]), &response); err != nil {
 				return err
-			}
-			var response struct{ Result string }
-			err = json.Unmarshal(p, &response)
-			if err != nil {
-				return fmt.Errorf("invalid response from the management API: %w", err)
 			}
 			return x.say("%s", printable(response.Result))
 		})
@@ -60,6 +54,6 @@ func (x *ctl) setLink(component, noun string) func([]string) error {
 		if !json.Valid(value) {
 			return usagef("DEFINITION is not JSON: see %s --help", x.c.CommandPath())
 		}
-		return x.change("PUT", api.Path("parameters", component, x.vhost, a[0]), map[string]any{"value": value}, "%s %s set", noun, printable(a[0]))
+		return x.change(ops.PutParameter.With(ops.ParameterChange{Value: ops.Set[any](value)}, component, x.vhost, a[0]), "%s %s set", noun, printable(a[0]))
 	}
 }

@@ -12,39 +12,54 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/firemq/firemq/internal/apiclient"
+	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/internal/misspelt"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
 // column is one column of a table: its heading, and the path of its field.
-type column struct{ head, field string }
+type column struct {
+	head, field string
+	shown       condition
+}
 
-// These columns are shown only if a row has a count other than zero.
+// condition reports whether a table with these rows shows the column of a field.
+type condition func(rows []map[string]any, field string) bool
+
+func always([]map[string]any, string) bool { return true }
+
+func ifSet(rows []map[string]any, field string) bool { return hasOther(rows, field, "") }
+
+func ifNonzero(rows []map[string]any, field string) bool { return hasOther(rows, field, "", "0") }
+
+func ifVaried(rows []map[string]any, field string) bool {
+	return len(rows) > 0 && hasOther(rows, field, cell(rows[0], field))
+}
+
+func ifAny(matches func(row map[string]any) bool) condition {
+	return func(rows []map[string]any, _ string) bool { return slices.ContainsFunc(rows, matches) }
+}
+
+func hasOther(rows []map[string]any, field string, values ...string) bool {
+	return slices.ContainsFunc(rows, func(row map[string]any) bool { return !slices.Contains(values, cell(row, field)) })
+}
+
 var (
-	retainedColumn = column{"RETAINED", "messages_dlx"}
-	retryingColumn = column{"RETRYING", "messages_retrying"}
-	heldColumn     = column{"HELD", "messages_delayed"}
+	retainedColumn    = column{"RETAINED", "messages_dlx", ifNonzero}
+	retryingColumn    = column{"RETRYING", "messages_retrying", ifNonzero}
+	heldColumn        = column{"HELD", "messages_delayed", ifNonzero}
+	pausedColumn      = column{"DELIVERY", "state", ifAny(func(row map[string]any) bool { return row["state"] == "paused" })}
+	nodeColumn        = column{"NODE", "node", ifVaried}
+	clientIDColumn    = column{"CLIENT-ID", "client_properties.client_id", ifSet}
+	givenNameColumn   = column{"CONNECTION-NAME", "client_properties.connection_name", ifSet}
+	containerColumn   = column{"CONTAINER-ID", "container_id", ifSet}
+	lagColumn         = column{"LAG", "offset_lag", ifSet}
+	fromAddressColumn = column{"FROM-ADDRESS", "src_address", ifSet}
+	toAddressColumn   = column{"TO-ADDRESS", "dest_address", ifSet}
+	refusedColumn     = column{"REFUSED", "refused_message.id", ifSet}
 )
-
-// nodeColumn is shown only if the rows have different nodes.
-var nodeColumn = column{"NODE", "node"}
-
-// These columns come last, and are shown only if a row has a value.
-var (
-	clientIDColumn  = column{"CLIENT-ID", "client_properties.client_id"}
-	givenNameColumn = column{"CONNECTION-NAME", "client_properties.connection_name"}
-	containerColumn = column{"CONTAINER-ID", "container_id"}
-	lagColumn       = column{"LAG", "offset_lag"}
-)
-
-// These columns are shown only if a shovel has an AMQP 1.0 endpoint.
-var (
-	fromAddressColumn = column{"FROM-ADDRESS", "src_address"}
-	toAddressColumn   = column{"TO-ADDRESS", "dest_address"}
-)
-
-// refusedColumn is shown only if a message blocks a link.
-var refusedColumn = column{"REFUSED", "refused_message.id"}
 
 // show prints a list as a table, or as it came.
 func (x *ctl) show(p []byte, columns []column) error {
@@ -52,33 +67,14 @@ func (x *ctl) show(p []byte, columns []column) error {
 		return x.raw(p)
 	}
 	var rows []map[string]any
-	if err := api.Decode(p, &rows); err != nil {
-		return fmt.Errorf("invalid response from the management API: %w", err)
+	if err := apiclient.Decode(p, &rows); err != nil {
+		return err
 	}
 	for _, row := range rows {
 		showAsStream(row)
 		hideUpstreamCredentials(row)
 	}
-	columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool {
-		nonzero := func(row map[string]any) bool { return cmp.Or(cell(row, c.field), "0") != "0" }
-		return slices.Contains([]column{retainedColumn, retryingColumn, heldColumn}, c) && !slices.ContainsFunc(rows, nonzero)
-	})
-	if !slices.ContainsFunc(rows, func(row map[string]any) bool { return row["state"] == "paused" }) {
-		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == pausedColumn })
-	}
-	if !slices.ContainsFunc(rows, isOffloaded) {
-		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return slices.Contains(tierColumns, c) })
-	}
-	if !slices.ContainsFunc(rows, isCompacted) {
-		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == compactedColumn })
-	}
-	if !slices.ContainsFunc(rows, func(row map[string]any) bool { return cell(row, "node") != cell(rows[0], "node") }) {
-		columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == nodeColumn })
-	}
-	columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool {
-		return slices.Contains([]column{clientIDColumn, containerColumn, givenNameColumn, lagColumn, storedColumn, fromAddressColumn, toAddressColumn, refusedColumn}, c) &&
-			!slices.ContainsFunc(rows, func(row map[string]any) bool { return cell(row, c.field) != "" })
-	})
+	columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return !c.shown(rows, c.field) })
 	w := tabwriter.NewWriter(x.t.out, 0, 0, 2, ' ', 0)
 	for i, c := range columns {
 		fmt.Fprint(w, separator(i), c.head)
@@ -132,50 +128,74 @@ func cell(row map[string]any, path string) string {
 	return printable(string(p))
 }
 
-// lists are the verbs of list: the path, whether it is of one vhost, and the columns.
-var lists = map[string]struct {
-	path    string
-	scoped  bool
+// listing is a kind of object for the verb list.
+type listing struct {
+	all     ops.Locator
+	inVHost ops.Locator // nil if --vhost does not apply
 	columns []column
-}{
-	"queues": {"queues", true, []column{{"NAME", "name"}, {"TYPE", "type"}, {"DURABLE", "durable"}, {"READY", "messages_ready"},
-		{"UNACKED", "messages_unacknowledged"}, {"DELAYED", "messages_delayed"}, retryingColumn, retainedColumn, {"CONSUMERS", "consumers"}, pausedColumn,
-		{"POLICY", "policy"}, {"ARGUMENTS", "arguments"}, storedColumn}},
-	"streams":           {"queues", true, streamColumns},
-	"stream-consumers":  {"consumers", true, streamConsumerColumns},
-	"stream-publishers": {"stream/publishers", true, streamPublisherColumns},
-	"super-streams":     {superStreamsPath, true, superStreamColumns},
-	"kafka-groups":      {kafkaGroupsPath, true, kafkaGroupColumns},
-	"kafka-acls":        {kafkaACLsPath, true, kafkaACLColumns},
+}
 
-	"kafka-transactions": {kafkaTransactionsPath, true, kafkaTransactionColumns},
-	"exchanges": {"exchanges", true, []column{{"NAME", "name"}, {"TYPE", "type"}, {"DURABLE", "durable"}, {"AUTO-DELETE", "auto_delete"},
-		{"INTERNAL", "internal"}, heldColumn, {"ARGUMENTS", "arguments"}}},
-	"bindings": {"bindings", true, []column{{"SOURCE", "source"}, {"KIND", "destination_type"}, {"DESTINATION", "destination"},
-		{"KEY", "routing_key"}, {"ARGUMENTS", "arguments"}}},
-	"connections": {"connections", false, []column{{"NAME", "name"}, {"USER", "user"}, {"VHOST", "vhost"}, {"PROTOCOL", "protocol"},
-		{"STATE", "state"}, {"CHANNELS", "channels"}, {"CLIENT", "client_properties.product"}, clientIDColumn, containerColumn, givenNameColumn, nodeColumn}},
-	"channels": {"channels", false, []column{{"NAME", "name"}, {"USER", "user"}, {"VHOST", "vhost"}, {"CONSUMERS", "consumer_count"},
-		{"UNACKED", "messages_unacknowledged"}, {"UNCONFIRMED", "messages_unconfirmed"}, {"PREFETCH", "prefetch_count"}}},
-	"consumers": {"consumers", true, []column{{"QUEUE", "queue.name"}, {"TAG", "consumer_tag"}, {"ACK", "ack_required"}, {"PREFETCH", "prefetch_count"},
-		{"ACTIVE", "active"}, {"CHANNEL", "channel_details.name"}, lagColumn}},
-	"shovels": {"shovels", true, []column{{"NAME", "name"}, {"STATE", "state"}, {"SOURCE", "src_uri"}, {"FROM-QUEUE", "src_queue"}, fromAddressColumn,
-		{"DESTINATION", "dest_uri"}, {"TO-QUEUE", "dest_queue"}, toAddressColumn, {"FORWARDED", "forwarded"}, refusedColumn, {"PROBLEM", "reason"}}},
-	"federation-links": {"federation-links", true, []column{{"ID", "id"}, {"EXCHANGE", "exchange"}, {"QUEUE", "queue"}, {"UPSTREAM", "upstream"},
-		{"URI", "uri"}, {"STATUS", "status"}, {"FORWARDED", "forwarded"}, refusedColumn, {"PROBLEM", "error"}}},
-	"upstream-sets": {upstreamSetsPath, true, []column{{"NAME", "name"}, {"MEMBERS", "value"}}},
-	"upstreams": {upstreamsPath, true, []column{{"NAME", "name"}, {"URI", "value.uri"}, {"EXCHANGE", "value.exchange"}, {"QUEUE", "value.queue"},
-		{"ACK-MODE", "value.ack-mode"}, {"MAX-HOPS", "value.max-hops"}}},
-	"users":       {"users", false, []column{{"NAME", "name"}, {"TAGS", "tags"}, {"LIMITS", "limits"}}},
-	"vhosts":      {"vhosts", false, []column{{"NAME", "name"}, {"DESCRIPTION", "description"}, {"MESSAGES", "messages"}, {"QUEUE TYPE", "default_queue_type"}}},
-	"policies":    {"policies", true, []column{{"NAME", "name"}, {"PATTERN", "pattern"}, {"APPLIES TO", "apply-to"}, {"PRIORITY", "priority"}, {"DEFINITION", "definition"}}},
-	"permissions": {"permissions", false, []column{{"USER", "user"}, {"VHOST", "vhost"}, {"CONFIGURE", "configure"}, {"WRITE", "write"}, {"READ", "read"}}},
+func (l listing) call(vhost string, allVHosts bool) ops.Call {
+	if l.inVHost == nil || allVHosts {
+		return l.all()
+	}
+	return l.inVHost(vhost)
+}
 
-	"topic-permissions": {"topic-permissions", false, []column{{"USER", "user"}, {"VHOST", "vhost"}, {"EXCHANGE", "exchange"}, {"WRITE", "write"}, {"READ", "read"}}},
-	"user-limits":       {"user-limits", false, []column{{"USER", "user"}, {"MAX-CONNECTIONS", "value.max-connections"}, {"MAX-CHANNELS", "value.max-channels"}}},
-	"vhost-limits":      {"vhost-limits", false, []column{{"VHOST", "vhost"}, {"MAX-CONNECTIONS", "value.max-connections"}, {"MAX-QUEUES", "value.max-queues"}}},
-	"mqtt-sessions": {"mqtt/sessions", true, []column{{"CLIENT-ID", "client_id"}, {"USER", "user"}, {"STATE", "state"},
-		{"SUBSCRIPTIONS", "subscription_count"}, {"MESSAGES", "messages"}, {"EXPIRY-SECONDS", "expiry_interval"}, {"WILL", "will.topic"}}},
+func filtered[In, Out any](list *ops.Op[In, Out], in In) ops.Locator {
+	return func(names ...string) ops.Call { return list.With(in, names...) }
+}
+
+// lagFields order these lists unless --sort is given.
+var lagFields = map[string]string{"streams": "max_offset_lag", "stream-consumers": "offset_lag", "kafka-groups": "lag"}
+
+func largestFirst(field string) ops.SortQuery {
+	return ops.SortQuery{Sort: field, SortReverse: ops.Set(true)}
+}
+
+var lists = map[string]listing{
+	"queues": {ops.ListQueues.At, ops.ListVHostQueues.At, []column{{"NAME", "name", always}, {"TYPE", "type", always}, {"DURABLE", "durable", always}, {"READY", "messages_ready", always},
+		{"UNACKED", "messages_unacknowledged", always}, {"DELAYED", "messages_delayed", always}, retryingColumn, retainedColumn, {"CONSUMERS", "consumers", always}, pausedColumn,
+		{"POLICY", "policy", always}, {"ARGUMENTS", "arguments", always}, storedColumn}},
+	"streams":           {filtered(&ops.ListQueues, onlyStreams), filtered(&ops.ListVHostQueues, onlyStreams), streamColumns},
+	"stream-consumers":  {filtered(&ops.ListConsumers, ofStreams), filtered(&ops.ListVHostConsumers, ofStreams), streamConsumerColumns},
+	"stream-publishers": {ops.ListStreamPublishers.At, ops.ListVHostStreamPublishers.At, streamPublisherColumns},
+	"super-streams":     {ops.ListSuperStreams.At, ops.ListVHostSuperStreams.At, superStreamColumns},
+	"kafka-groups":      {ops.ListKafkaGroups.At, ops.ListVHostKafkaGroups.At, kafkaGroupColumns},
+	"kafka-acls":        {ops.ListKafkaACLs.At, ops.ListVHostKafkaACLs.At, kafkaACLColumns},
+
+	"kafka-transactions": {ops.ListKafkaTransactions.At, ops.ListVHostKafkaTransactions.At, kafkaTransactionColumns},
+	"exchanges": {ops.ListExchanges.At, ops.ListVHostExchanges.At, []column{{"NAME", "name", always}, {"TYPE", "type", always}, {"DURABLE", "durable", always}, {"AUTO-DELETE", "auto_delete", always},
+		{"INTERNAL", "internal", always}, heldColumn, {"ARGUMENTS", "arguments", always}}},
+	"bindings": {ops.ListBindings.At, ops.ListVHostBindings.At, []column{{"SOURCE", "source", always}, {"KIND", "destination_type", always}, {"DESTINATION", "destination", always},
+		{"KEY", "routing_key", always}, {"ARGUMENTS", "arguments", always}}},
+	"connections": {ops.ListConnections.At, nil, []column{{"NAME", "name", always}, {"USER", "user", always}, {"VHOST", "vhost", always}, {"PROTOCOL", "protocol", always},
+		{"STATE", "state", always}, {"CHANNELS", "channels", always}, {"CLIENT", "client_properties.product", always}, clientIDColumn, containerColumn, givenNameColumn, nodeColumn}},
+	"channels": {ops.ListChannels.At, nil, []column{{"NAME", "name", always}, {"USER", "user", always}, {"VHOST", "vhost", always}, {"CONSUMERS", "consumer_count", always},
+		{"UNACKED", "messages_unacknowledged", always}, {"UNCONFIRMED", "messages_unconfirmed", always}, {"PREFETCH", "prefetch_count", always}}},
+	"consumers": {ops.ListConsumers.At, ops.ListVHostConsumers.At, []column{{"QUEUE", "queue.name", always}, {"TAG", "consumer_tag", always}, {"ACK", "ack_required", always}, {"PREFETCH", "prefetch_count", always},
+		{"ACTIVE", "active", always}, {"CHANNEL", "channel_details.name", always}, lagColumn}},
+	"shovels": {ops.ListShovels.At, ops.ListVHostShovels.At, []column{{"NAME", "name", always}, {"STATE", "state", always}, {"SOURCE", "src_uri", always}, {"FROM-QUEUE", "src_queue", always}, fromAddressColumn,
+		{"DESTINATION", "dest_uri", always}, {"TO-QUEUE", "dest_queue", always}, toAddressColumn, {"FORWARDED", "forwarded", always}, refusedColumn, {"PROBLEM", "reason", always}}},
+	"federation-links": {ops.ListFederationLinks.At, ops.ListVHostFederationLinks.At, []column{{"ID", "id", always}, {"EXCHANGE", "exchange", always}, {"QUEUE", "queue", always}, {"UPSTREAM", "upstream", always},
+		{"URI", "uri", always}, {"STATUS", "status", always}, {"FORWARDED", "forwarded", always}, refusedColumn, {"PROBLEM", "error", always}}},
+	"upstream-sets": {ofComponent(ops.ListComponentParameters.At, linkdef.ComponentUpstreamSet),
+		ofComponent(ops.ListVHostParameters.At, linkdef.ComponentUpstreamSet),
+		[]column{{"NAME", "name", always}, {"MEMBERS", "value", always}}},
+	"upstreams": {ofComponent(ops.ListComponentParameters.At, linkdef.ComponentUpstream),
+		ofComponent(ops.ListVHostParameters.At, linkdef.ComponentUpstream),
+		[]column{{"NAME", "name", always}, {"URI", "value.uri", always}, {"EXCHANGE", "value.exchange", always}, {"QUEUE", "value.queue", always},
+			{"ACK-MODE", "value.ack-mode", always}, {"MAX-HOPS", "value.max-hops", always}}},
+	"users":       {ops.ListUsers.At, nil, []column{{"NAME", "name", always}, {"TAGS", "tags", always}, {"LIMITS", "limits", always}}},
+	"vhosts":      {ops.ListVHosts.At, nil, []column{{"NAME", "name", always}, {"DESCRIPTION", "description", always}, {"MESSAGES", "messages", always}, {"QUEUE TYPE", "default_queue_type", always}}},
+	"policies":    {ops.ListPolicies.At, ops.ListVHostPolicies.At, []column{{"NAME", "name", always}, {"PATTERN", "pattern", always}, {"APPLIES TO", "apply-to", always}, {"PRIORITY", "priority", always}, {"DEFINITION", "definition", always}}},
+	"permissions": {ops.ListPermissions.At, nil, []column{{"USER", "user", always}, {"VHOST", "vhost", always}, {"CONFIGURE", "configure", always}, {"WRITE", "write", always}, {"READ", "read", always}}},
+
+	"topic-permissions": {ops.ListTopicPermissions.At, nil, []column{{"USER", "user", always}, {"VHOST", "vhost", always}, {"EXCHANGE", "exchange", always}, {"WRITE", "write", always}, {"READ", "read", always}}},
+	"user-limits":       {ops.ListUserLimits.At, nil, []column{{"USER", "user", always}, {"MAX-CONNECTIONS", "value.max-connections", always}, {"MAX-CHANNELS", "value.max-channels", always}}},
+	"vhost-limits":      {ops.ListVHostLimits.At, nil, []column{{"VHOST", "vhost", always}, {"MAX-CONNECTIONS", "value.max-connections", always}, {"MAX-QUEUES", "value.max-queues", always}}},
+	"mqtt-sessions": {ops.ListMQTTSessions.At, ops.ListVHostMQTTSessions.At, []column{{"CLIENT-ID", "client_id", always}, {"USER", "user", always}, {"STATE", "state", always},
+		{"SUBSCRIPTIONS", "subscription_count", always}, {"MESSAGES", "messages", always}, {"EXPIRY-SECONDS", "expiry_interval", always}, {"WILL", "will.topic", always}}},
 }
 
 // listNames are the kinds of objects in the order of the manual.
@@ -195,29 +215,27 @@ func (x *ctl) showVerbs() []*cobra.Command {
 			}
 			return usagef("cannot list %s: use one of %s", args[0], strings.Join(listNames, ", "))
 		}
-		path := api.Path(l.path)
-		if l.scoped && allVHosts {
-			vhost := column{"VHOST", "vhost"}
-			if l.path == "consumers" || l.path == "stream/publishers" {
+		call := l.call(x.vhost, allVHosts)
+		if l.inVHost != nil && allVHosts {
+			vhost := column{"VHOST", "vhost", always}
+			if l.columns[0].field == "queue.name" { // consumers and publishers
 				vhost.field = "queue.vhost"
 			}
 			l.columns = append([]column{vhost}, l.columns...)
-		} else if l.scoped {
-			path = api.Path(l.path, x.vhost)
 		}
-		var query string
 		if sort != "" {
 			var err error
-			query, err = sortQuery(sort, args[0], l.columns)
+			call.Common.SortQuery, err = sortQuery(sort, args[0], l.columns)
 			if err != nil {
 				return err
 			}
+		} else if field := lagFields[args[0]]; field != "" {
+			call.Common.SortQuery = largestFirst(field)
 		}
-		query = streamListQuery(args[0], query)
-		if l.path == kafkaGroupsPath && !x.asJSON {
-			query += kafkaGroupTotals
+		if args[0] == "kafka-groups" && !x.asJSON {
+			call = call.Columns(kafkaGroupTotals)
 		}
-		p, err := x.call("GET", path+query, nil)
+		p, err := x.call(call)
 		if err != nil {
 			return err
 		}
@@ -235,27 +253,24 @@ func (x *ctl) showVerbs() []*cobra.Command {
 	}
 }
 
-// pausedColumn is shown only if a queue is paused.
-var pausedColumn = column{"DELIVERY", "state"}
-
-// sortQuery returns the query string that makes the API sort a list by a column heading.
-func sortQuery(heading, kind string, columns []column) (string, error) {
+// sortQuery returns the query that makes the API sort a list by a column heading.
+func sortQuery(heading, kind string, columns []column) (ops.SortQuery, error) {
 	// The API has no fields for the columns that are computed here.
-	columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c == storedColumn || c == compactedColumn })
+	columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c.field == storedColumn.field || c.field == compactedColumn.field })
 	if kind == "queues" {
-		columns = append([]column{{"DEPTH", "messages"}, {"MESSAGES", "messages"}}, columns...)
+		columns = append([]column{{"DEPTH", "messages", always}, {"MESSAGES", "messages", always}}, columns...)
 	}
 	var headings []string
 	for _, c := range columns {
 		if strings.EqualFold(c.head, heading) {
 			isCount := strings.HasPrefix(c.field, "messages") || strings.HasSuffix(c.field, "_count") ||
-				c.field == "consumers" || c.field == "channels" || c == lagColumn || c == maxLagColumn ||
+				c.field == "consumers" || c.field == "channels" || c.field == lagColumn.field || c.field == maxLagColumn.field ||
 				strings.HasSuffix(c.field, "_bytes") || c.field == "lag"
-			return fmt.Sprintf("?sort=%s&sort_reverse=%t", c.field, isCount), nil
+			return ops.SortQuery{Sort: c.field, SortReverse: ops.Set(isCount)}, nil
 		}
 		headings = append(headings, strings.ToLower(c.head))
 	}
-	return "", usagef("invalid --sort %q: use one of %s", heading, strings.Join(headings, ", "))
+	return ops.SortQuery{}, usagef("invalid --sort %q: use one of %s", heading, strings.Join(headings, ", "))
 }
 
 // memoryCategories translates the names in the RabbitMQ-compatible API to what FireMQ reports there.
@@ -278,7 +293,7 @@ var memoryCategories = map[string]string{
 
 // memory shows the kinds that take something, the largest first.
 func (x *ctl) memory() error {
-	p, err := x.call("GET", api.Path("overview"), nil)
+	p, err := x.call(ops.GetOverview.At())
 	if err != nil {
 		return err
 	}
@@ -286,7 +301,7 @@ func (x *ctl) memory() error {
 	if err != nil {
 		return err
 	}
-	if p, err = x.call("GET", api.Path("nodes", o.Node, "memory"), nil); err != nil {
+	if p, err = x.call(ops.GetNodeMemory.At(o.Node)); err != nil {
 		return err
 	}
 	if x.asJSON {
@@ -331,7 +346,7 @@ func decodeOverview(p []byte) (o api.Overview, err error) {
 }
 
 func (x *ctl) overview() error {
-	p, err := x.call("GET", api.Path("overview"), nil)
+	p, err := x.call(ops.GetOverview.At())
 	if err != nil {
 		return err
 	}
@@ -385,7 +400,7 @@ func (x *ctl) printNodes(w io.Writer, leader string) (printed bool) {
 		Name    string
 		Running bool
 	}
-	err := x.getJSON(api.Path("nodes")+"?columns=name,running", &nodes)
+	err := x.api().Read(ops.ListNodes.At().Columns("name,running"), &nodes)
 	if err != nil || len(nodes) < 2 {
 		return false
 	}

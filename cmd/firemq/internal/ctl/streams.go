@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -14,56 +13,40 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/firemq/firemq/broker/policy"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
-const superStreamsPath = "stream/super-streams"
-
 var (
-	maxLagColumn = column{"MAX-LAG", "max_offset_lag"}
-	// storedColumn comes last, and is shown only if a row has a value.
-	storedColumn = column{"STORED", "messages_stored"}
-	// compactedColumn is shown only if a stream is compacted.
-	compactedColumn = column{"COMPACTED", "compacted"}
-	// tierColumns are shown only if a row has offloaded bytes.
-	tierColumns = []column{{"LOCAL", "local_bytes"}, {"OFFLOADED", "offloaded_bytes"}}
+	maxLagColumn    = column{"MAX-LAG", "max_offset_lag", always}
+	storedColumn    = column{"STORED", "messages_stored", ifSet}
+	compactedColumn = column{"COMPACTED", "compacted", ifAny(isCompacted)}
+	tierColumns     = []column{{"LOCAL", "local_bytes", ifAny(isOffloaded)}, {"OFFLOADED", "offloaded_bytes", ifAny(isOffloaded)}}
 
-	streamColumns = append([]column{{"NAME", "name"}, {"STORED", "messages"}, {"BYTES", "message_bytes"}, {"FIRST", "first_offset"},
-		{"LAST", "committed_offset"}, {"SEGMENTS", "segments"}, {"CONSUMERS", "consumers"}, maxLagColumn, compactedColumn}, tierColumns...)
-	streamConsumerColumns = []column{{"STREAM", "queue.name"}, {"NAME", "consumer_name"}, {"OFFSET", "offset"}, lagColumn,
-		{"CREDIT", "credits"}, {"STATE", "activity_status"}, {"USER", "channel_details.user"}, {"TAG", "consumer_tag"},
-		{"CONNECTION", "channel_details.connection_name"}}
-	streamPublisherColumns = []column{{"STREAM", "queue.name"}, {"NAME", "reference"}, {"ID", "publisher_id"}, {"PUBLISHED", "published"},
-		{"CONFIRMED", "confirmed"}, {"ERRORED", "errored"}, {"USER", "connection_details.user"}, {"CONNECTION", "connection_details.name"}}
-	superStreamColumns = append([]column{{"NAME", "name"}, {"PARTITIONS", "partition_count"}, {"STORED", "messages"}, {"BYTES", "message_bytes"},
-		{"CONSUMERS", "consumers"}, maxLagColumn}, tierColumns...)
-	partitionColumns = append([]column{{"PARTITION", "name"}, {"KEY", "binding_key"}, {"STORED", "messages"}, {"BYTES", "message_bytes"},
-		{"CONSUMERS", "consumers"}, maxLagColumn}, tierColumns...)
-	kafkaGroupColumns = []column{{"NAME", "name"}, {"STATE", "state"}, {"MEMBERS", "member_count"},
-		{"PARTITIONS", "partition_count"}, {"LAG", "lag"}}
+	streamColumns = append([]column{{"NAME", "name", always}, {"STORED", "messages", always}, {"BYTES", "message_bytes", always}, {"FIRST", "first_offset", always},
+		{"LAST", "committed_offset", always}, {"SEGMENTS", "segments", always}, {"CONSUMERS", "consumers", always}, maxLagColumn, compactedColumn}, tierColumns...)
+	streamConsumerColumns = []column{{"STREAM", "queue.name", always}, {"NAME", "consumer_name", always}, {"OFFSET", "offset", always}, lagColumn,
+		{"CREDIT", "credits", always}, {"STATE", "activity_status", always}, {"USER", "channel_details.user", always}, {"TAG", "consumer_tag", always},
+		{"CONNECTION", "channel_details.connection_name", always}}
+	streamPublisherColumns = []column{{"STREAM", "queue.name", always}, {"NAME", "reference", always}, {"ID", "publisher_id", always}, {"PUBLISHED", "published", always},
+		{"CONFIRMED", "confirmed", always}, {"ERRORED", "errored", always}, {"USER", "connection_details.user", always}, {"CONNECTION", "connection_details.name", always}}
+	superStreamColumns = append([]column{{"NAME", "name", always}, {"PARTITIONS", "partition_count", always}, {"STORED", "messages", always}, {"BYTES", "message_bytes", always},
+		{"CONSUMERS", "consumers", always}, maxLagColumn}, tierColumns...)
+	partitionColumns = append([]column{{"PARTITION", "name", always}, {"KEY", "binding_key", always}, {"STORED", "messages", always}, {"BYTES", "message_bytes", always},
+		{"CONSUMERS", "consumers", always}, maxLagColumn}, tierColumns...)
+	kafkaGroupColumns = []column{{"NAME", "name", always}, {"STATE", "state", always}, {"MEMBERS", "member_count", always},
+		{"PARTITIONS", "partition_count", always}, {"LAG", "lag", always}}
 )
 
-// streamListQuery narrows a general list to streams. Without --sort, the largest lag comes first.
-func streamListQuery(kind, sorted string) string {
-	switch kind {
-	case "streams":
-		return cmp.Or(sorted, "?sort=max_offset_lag&sort_reverse=true") + "&type=stream"
-	case "stream-consumers":
-		return cmp.Or(sorted, "?sort=offset_lag&sort_reverse=true") + "&type=stream"
-	case "kafka-groups":
-		return cmp.Or(sorted, "?sort=lag&sort_reverse=true")
-	}
-	return sorted
-}
+var (
+	ofStreams   = ops.QueueTypeQuery{Type: "stream"}
+	onlyStreams = ops.QueueQuery{QueueTypeQuery: ofStreams}
+)
 
 // mentionKafkaGroups points to the lag that a list of stream consumers omits.
 func (x *ctl) mentionKafkaGroups(allVHosts bool) {
-	path := api.Path(kafkaGroupsPath, x.vhost)
-	if allVHosts {
-		path = api.Path(kafkaGroupsPath)
-	}
 	var groups []struct{}
-	p, err := x.call("GET", path+"?columns=name", nil)
+	p, err := x.call(lists["kafka-groups"].call(x.vhost, allVHosts).Columns("name"))
 	if err == nil && json.Unmarshal(p, &groups) == nil && len(groups) > 0 {
 		fmt.Fprintln(x.t.err, count(len(groups), "Kafka group"), "not shown: see firemq ctl list kafka-groups")
 	}
@@ -97,7 +80,7 @@ func isOffloaded(row map[string]any) bool { return cmp.Or(cell(row, "offloaded_b
 
 func (x *ctl) superStreamVerbs() []*cobra.Command {
 	show := x.verb("show-super-stream SUPER-STREAM", "List the partitions of a super stream", func(a []string) error {
-		p, err := x.superStream(a[0])
+		p, err := x.call(ops.GetSuperStream.At(x.vhost, a[0]))
 		if err != nil {
 			return err
 		}
@@ -113,11 +96,11 @@ func (x *ctl) superStreamVerbs() []*cobra.Command {
 	})
 	remove := x.verb("delete-super-stream SUPER-STREAM", "Delete a super stream with its partitions and their messages", func(a []string) error {
 		// The API would also delete an ordinary exchange and the streams that are bound to it.
-		_, err := x.superStream(a[0])
+		_, err := x.call(ops.GetSuperStream.At(x.vhost, a[0]))
 		if err != nil {
 			return err
 		}
-		return x.destroy("DELETE", api.Path(superStreamsPath, x.vhost, a[0]), nil, "super stream %s deleted", printable(a[0]))
+		return x.destroy(ops.DeleteSuperStream.At(x.vhost, a[0]), "super stream %s deleted", printable(a[0]))
 	})
 	return []*cobra.Command{x.declareSuperStreamVerb(), show, x.destructive(remove)}
 }
@@ -140,13 +123,13 @@ func (x *ctl) declareSuperStreamVerb() *cobra.Command {
 			args[name], prefixed["x-"+name] = value, value
 		}
 		x.suggestArguments(prefixed, policy.QueueArguments())
-		body := map[string]any{"arguments": args}
+		body := ops.SuperStreamDeclaration{Arguments: args}
 		if x.c.Flags().Changed("binding-keys") {
-			body["binding-keys"] = keys
+			body.BindingKeys = &keys
 		} else {
-			body["partitions"] = partitions
+			body.Partitions = ops.Set(partitions)
 		}
-		return x.change("PUT", api.Path(superStreamsPath, x.vhost, a[0]), body, "super stream %s declared", printable(a[0]))
+		return x.change(ops.PutSuperStream.With(body, x.vhost, a[0]), "super stream %s declared", printable(a[0]))
 	})
 	c.Flags().IntVar(&partitions, "partitions", 3, "number of partitions, named NAME-0, NAME-1 and so on")
 	c.Flags().StringVar(&keys, "binding-keys", "", "comma-separated routing `keys`; each gets a partition named NAME-KEY")
@@ -154,15 +137,6 @@ func (x *ctl) declareSuperStreamVerb() *cobra.Command {
 	c.MarkFlagsMutuallyExclusive("partitions", "binding-keys")
 	c.Example = "  firemq ctl declare-super-stream invoices --binding-keys eu,us --arg x-max-age=7D"
 	return c
-}
-
-func (x *ctl) superStream(name string) ([]byte, error) {
-	p, err := x.call("GET", api.Path(superStreamsPath, x.vhost, name), nil)
-	r, refused := errors.AsType[*refusal](err)
-	if refused && r.status == http.StatusNotFound {
-		return nil, fmt.Errorf("super stream %s not found in vhost %s: see firemq ctl list super-streams", printable(name), printable(x.vhost))
-	}
-	return p, err
 }
 
 // browsedStream prints the messages of a stream.

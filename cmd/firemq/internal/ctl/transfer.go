@@ -10,6 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/firemq/firemq/internal/apiclient"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -62,15 +64,14 @@ func (x *ctl) transferVerb(action, participle, use, short string) *cobra.Command
 }
 
 func (v *transfer) run(args []string) error {
-	body, err := v.body(args)
+	body, err := v.body()
 	if err != nil {
 		return err
 	}
-	path := api.Path("queues", v.vhost, args[0], "messages", v.action)
 	if v.dryRun {
-		return v.showPreview(path, body)
+		return v.showPreview(args, body)
 	}
-	total, err := v.sendBatches(path, body)
+	total, err := v.sendBatches(args, body)
 	if total.Done > 0 && total.Selection == "" {
 		fmt.Fprintln(v.t.err, "warning: this broker also takes later messages and does not report a destination's drops: upgrade it")
 	}
@@ -100,7 +101,7 @@ func (v *transfer) run(args []string) error {
 }
 
 // body omits the keys that are not needed, because older brokers refuse unknown ones.
-func (v *transfer) body(args []string) (map[string]any, error) {
+func (v *transfer) body() (*ops.MessageSelection, error) {
 	filter, changed := v.filter.object(v.c), v.c.Flags().Changed
 	// An empty value is usually an unset variable in a script.
 	switch {
@@ -109,36 +110,41 @@ func (v *transfer) body(args []string) (map[string]any, error) {
 	case changed("rate") && v.rate < 1:
 		return nil, usagef("--rate must be at least 1 message per second; omit it for no limit")
 	case v.all:
-	case len(filter) == 0 && len(v.sequences) == 0:
+	case filter == nil && len(v.sequences) == 0:
 		return nil, usagef("select messages with --all, --sequence or a filter such as --body: see %s --help", v.c.CommandPath())
 	case changed("exchange") && v.filter.exchange == "" && v.action != "copy":
 		// Released scripts name the default exchange this way, so it cannot be an error.
 		fmt.Fprintln(v.t.err, "warning: --exchange is empty, which selects the default exchange; write amq.default if that is intended")
 	}
-	body := map[string]any{"all": v.all, "limit": v.limit}
-	if len(args) > 1 {
-		body["to"] = args[1]
-	}
-	if len(filter) > 0 {
-		body["filter"] = filter
-	}
+	body := &ops.MessageSelection{All: v.all, Limit: v.limit, Filter: filter}
 	if len(v.sequences) > 0 {
-		body["sequences"] = v.sequences
+		body.Sequences = ops.SetAs[[]uint64](v.sequences)
 	}
 	if v.selection != "" {
-		body["selection"] = v.selection
-	}
-	if v.through {
-		body["through_exchange"] = true
-	}
-	if v.given("allow-drops") { // the broker has the default
-		body["allow_drops"] = v.allowDrops
+		body.Selection = ops.Set(v.selection)
 	}
 	return body, nil
 }
 
-func (v *transfer) showPreview(path string, body map[string]any) error {
-	preview, err := v.preview("POST", path, body)
+func (v *transfer) request(args []string, body ops.MessageSelection) ops.Call {
+	var allowDrops *bool
+	if v.given("allow-drops") { // the broker has the default
+		allowDrops = &v.allowDrops
+	}
+	op := &ops.CopyMessages
+	switch v.action {
+	case "delete":
+		return ops.DeleteMessages.With(body, v.vhost, args[0])
+	case "replay":
+		return ops.ReplayMessages.With(ops.Replay{MessageSelection: body, ThroughExchange: v.through, AllowDrops: allowDrops}, v.vhost, args[0])
+	case "move":
+		op = &ops.MoveMessages
+	}
+	return op.With(ops.Transfer{MessageSelection: body, To: args[1], AllowDrops: allowDrops}, v.vhost, args[0])
+}
+
+func (v *transfer) showPreview(args []string, body *ops.MessageSelection) error {
+	preview, err := v.preview(v.request(args, *body))
 	if err != nil {
 		return err
 	}
@@ -158,23 +164,23 @@ func (v *transfer) showPreview(path string, body map[string]any) error {
 }
 
 // sendBatches returns the sum of the responses, also after an error.
-func (v *transfer) sendBatches(path string, body map[string]any) (api.Transferred, error) {
+func (v *transfer) sendBatches(args []string, body *ops.MessageSelection) (api.Transferred, error) {
 	var total api.Transferred
 	ctx, stop := interruptible(v.c.Context())
 	defer stop()
 	for ctx.Err() == nil {
 		began := time.Now()
-		body["limit"] = min(v.limit-total.Done, transferBatch, cmp.Or(v.rate, transferBatch))
+		body.Limit = min(v.limit-total.Done, transferBatch, cmp.Or(v.rate, transferBatch))
 		// The broker would finish an abandoned request, and its messages would be missing from the count.
-		p, _, err := v.exchangeContext(context.WithoutCancel(ctx), "POST", path, body)
-		if _, refused := errors.AsType[*refusal](err); err != nil && !refused && total.Done > 0 {
+		p, _, err := v.exchangeContext(context.WithoutCancel(ctx), v.request(args, *body))
+		if err != nil && apiclient.Status(err) == 0 && total.Done > 0 {
 			err = fmt.Errorf("%w; the last request may also have taken effect", err)
 		}
 		if err != nil {
 			return total, err
 		}
 		var r api.Transferred
-		if err := decodeResponse(p, &r); err != nil {
+		if err := apiclient.Decode(p, &r); err != nil {
 			return total, err
 		}
 		total.Done += r.Done
@@ -186,7 +192,7 @@ func (v *transfer) sendBatches(path string, body map[string]any) (api.Transferre
 		if !r.More || total.Done >= v.limit {
 			return total, nil
 		}
-		body["cursor"] = r.Cursor // it also excludes the messages that arrived after the first request
+		body.Cursor = r.Cursor // it also excludes the messages that arrived after the first request
 		select {
 		case <-ctx.Done():
 		case <-time.After(v.timeFor(r.Done) - time.Since(began)): // per batch, so no burst follows a stall

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"slices"
 	"strings"
@@ -12,72 +11,49 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/firemq/firemq/internal/apiclient"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
 func (x *ctl) userVerbs() []*cobra.Command {
 	var tags, configure, write, read string
-	// user is a user as it is, to be put back with one thing changed.
-	user := func(name string) (map[string]any, error) {
-		p, err := x.call("GET", api.Path("users", name), nil)
-		if err != nil {
-			return nil, err
-		}
-		var u map[string]any
-		if err := api.Decode(p, &u); err != nil {
-			return nil, fmt.Errorf("invalid response from the management API: %w", err)
-		}
-		return u, nil
-	}
 	addUser := x.verb("add-user NAME [PASSWORD]", "Create a user; PASSWORD is read from standard input if omitted", func(a []string) error {
-		if _, err := user(a[0]); err == nil {
+		err := x.api().AddUser(a[0], tags, func() (string, error) { return x.password(a[1:]) }, false)
+		if errors.Is(err, apiclient.ErrExists) {
 			return fmt.Errorf("user %s already exists: see firemq ctl change-password and set-tags", printable(a[0]))
-		} else if r, ok := errors.AsType[*refusal](err); !ok || r.status != http.StatusNotFound {
-			return err
 		}
-		password, err := x.password(a[1:])
 		if err != nil {
 			return err
 		}
 		x.warnOfTags(tags)
-		return x.change("PUT", api.Path("users", a[0]), map[string]any{"password": password, "tags": tags}, "user %s added", printable(a[0]))
+		return x.say("user %s added", printable(a[0]))
 	})
 	addUser.Flags().StringVar(&tags, "tags", "", "comma-separated tags: administrator, monitoring, policymaker, management, kafka-only")
 	changePassword := x.verb("change-password USER [PASSWORD]", "Change a user's password", func(a []string) error {
-		u, err := user(a[0])
-		if err != nil {
-			return err
-		}
-		password, err := x.password(a[1:])
-		if err != nil {
-			return err
-		}
-		delete(u, "password_hash")
-		delete(u, "hashing_algorithm")
-		u["password"] = password
-		return x.change("PUT", api.Path("users", a[0]), u, "password of %s changed", printable(a[0]))
+		err := x.api().ChangePassword(a[0], func() (string, error) { return x.password(a[1:]) })
+		return x.report(err, "password of %s changed", printable(a[0]))
 	})
 	setTags := x.verb("set-tags USER [TAGS]", "Replace a user's tags with a comma-separated list", func(a []string) error {
-		u, err := user(a[0])
+		err := x.api().SetTags(a[0], strings.Join(a[1:], ""))
 		if err != nil {
 			return err
 		}
-		u["tags"] = strings.Join(a[1:], "")
 		x.warnOfTags(strings.Join(a[1:], ""))
-		return x.change("PUT", api.Path("users", a[0]), u, "tags of %s set", printable(a[0]))
+		return x.say("tags of %s set", printable(a[0]))
 	})
 	deleteUser := x.verb("delete-user USER", "Delete a user and close its connections", func(a []string) error {
-		return x.change("DELETE", api.Path("users", a[0]), nil, "user %s deleted", printable(a[0]))
+		return x.change(ops.DeleteUser.At(a[0]), "user %s deleted", printable(a[0]))
 	})
 	setPermissions := x.verb("set-permissions USER", "Set a user's permissions in a vhost; omitted patterns allow everything", func(a []string) error {
-		return x.change("PUT", api.Path("permissions", x.vhost, a[0]), map[string]any{"configure": configure, "write": write, "read": read},
+		return x.change(ops.PutPermission.With(ops.PermissionChange{Configure: configure, Write: write, Read: read}, x.vhost, a[0]),
 			"permissions of %s in %s set", printable(a[0]), printable(x.vhost))
 	})
 	setPermissions.Flags().StringVar(&configure, "configure", ".*", "pattern of resources that the user may declare and delete")
 	setPermissions.Flags().StringVar(&write, "write", ".*", "pattern of resources that the user may publish and bind to")
 	setPermissions.Flags().StringVar(&read, "read", ".*", "pattern of resources that the user may consume and bind from")
 	clearPermissions := x.verb("clear-permissions USER", "Revoke a user's permissions in a vhost", func(a []string) error {
-		return x.change("DELETE", api.Path("permissions", x.vhost, a[0]), nil, "permissions of %s in %s cleared", printable(a[0]), printable(x.vhost))
+		return x.change(ops.DeletePermission.At(x.vhost, a[0]), "permissions of %s in %s cleared", printable(a[0]), printable(x.vhost))
 	})
 	return []*cobra.Command{addUser, changePassword, setTags, deleteUser, setPermissions, clearPermissions}
 }
@@ -86,8 +62,8 @@ func (x *ctl) topicPermissionVerbs() []*cobra.Command {
 	var write, read string
 	set := x.verb("set-topic-permissions USER EXCHANGE", "Limit a user's routing keys on a topic exchange; omitted patterns allow everything", func(a []string) error {
 		x.warnUnlessTopic(a[1])
-		body := map[string]any{"exchange": a[1], "write": write, "read": read}
-		return x.change("PUT", api.Path("topic-permissions", x.vhost, a[0]), body,
+		body := ops.TopicPermissionChange{Exchange: a[1], Write: write, Read: read}
+		return x.change(ops.PutTopicPermission.With(body, x.vhost, a[0]),
 			"topic permissions of %s on %s in %s set", printable(a[0]), printable(a[1]), printable(x.vhost))
 	})
 	set.Example = `  firemq ctl set-topic-permissions device amq.topic --write '^devices\.{client_id}\.' --read '^commands\.'`
@@ -97,8 +73,11 @@ func (x *ctl) topicPermissionVerbs() []*cobra.Command {
 		if len(a) > 1 && a[1] == "" { // the API would take it for all exchanges
 			return usagef("EXCHANGE is empty: see %s --help", x.c.CommandPath())
 		}
-		path := api.Path("topic-permissions", append([]string{x.vhost}, a...)...)
-		return x.change("DELETE", path, nil, "topic permissions of %s in %s cleared", printable(a[0]), printable(x.vhost))
+		call := ops.DeleteTopicPermissions.At(x.vhost, a[0])
+		if len(a) > 1 {
+			call = ops.DeleteExchangeTopicPermission.At(x.vhost, a[0], a[1])
+		}
+		return x.change(call, "topic permissions of %s in %s cleared", printable(a[0]), printable(x.vhost))
 	})
 	return []*cobra.Command{set, remove}
 }
@@ -106,7 +85,7 @@ func (x *ctl) topicPermissionVerbs() []*cobra.Command {
 // warnUnlessTopic leaves any other problem to the request that sets the permissions.
 func (x *ctl) warnUnlessTopic(exchange string) {
 	var found api.Exchange
-	err := x.getJSON(api.Path("exchanges", x.vhost, exchangePath(exchange))+"?columns=type,arguments", &found)
+	err := x.api().Read(ops.GetExchange.At(x.vhost, exchangePath(exchange)).Columns("type,arguments"), &found)
 	if err == nil && found.Type != "topic" && found.Arguments["x-delayed-type"] != "topic" {
 		fmt.Fprintf(x.t.err, "warning: %s is a %s exchange, on which topic permissions have no effect\n", printable(exchange), printable(found.Type))
 	}

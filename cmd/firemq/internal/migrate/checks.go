@@ -6,7 +6,7 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 var errSameBroker = errors.New("the source and the destination are the same broker: " +
@@ -16,17 +16,14 @@ var errSameBroker = errors.New("the source and the destination are the same brok
 // so it looks for the source's AMQP connection at the destination. That connection is open whenever
 // there is a queue to move.
 func (m *migration) checkDistinct(ctx context.Context) error {
-	client, _, err := m.command.Destination()
-	if err != nil {
-		return err
-	}
+	client := m.to.Client
 	if client.URL == m.source.apiURL() && !client.UsesSocket(ctx) {
 		return errSameBroker
 	}
 	if m.source.link == nil {
 		return nil
 	}
-	names, err := m.call("GET", api.Path("connections")+"?columns=user_provided_name", nil)
+	names, err := m.call(ops.ListConnections.At().Columns("user_provided_name"))
 	if bytes.Contains(names, []byte(m.source.linkName)) {
 		return errSameBroker
 	}
@@ -80,13 +77,13 @@ func (m *migration) checkProtocols(ctx context.Context) {
 // hadAMQP10Logins covers the time since each node's start. It skips a node that does not respond.
 func (s *migrationSource) hadAMQP10Logins(ctx context.Context) bool {
 	var nodes []struct{ Name string }
-	s.get(ctx, api.Path("nodes")+"?columns=name", &nodes)
+	s.get(ctx, ops.ListNodes.At().Columns("name"), &nodes)
 	for _, node := range nodes {
 		var attempts []struct {
 			Protocol  string
 			Succeeded int `json:"auth_attempts_succeeded"`
 		}
-		s.get(ctx, api.Path("auth", "attempts", node.Name), &attempts)
+		s.get(ctx, ops.ListLoginAttempts.At(node.Name), &attempts)
 		for _, a := range attempts {
 			if a.Protocol == "amqp10" && a.Succeeded > 0 {
 				return true
@@ -98,10 +95,8 @@ func (s *migrationSource) hadAMQP10Logins(ctx context.Context) bool {
 
 // pinDestination keeps a migration on the admin socket. While FireMQ restarts, requests would otherwise
 // go to the default URL, which can belong to another broker.
-func (m *migration) pinDestination(ctx context.Context) error {
-	client, _, err := m.command.Destination()
-	if err == nil && client.UsesSocket(ctx) {
-		client.URL = ""
+func (m *migration) pinDestination(ctx context.Context) {
+	if m.to.Client.UsesSocket(ctx) {
+		m.to.Client.URL = ""
 	}
-	return err
 }

@@ -19,12 +19,9 @@ const maxCopies = 5
 
 // transfer moves and copies the messages. It succeeds only if the source has no others.
 func (m *migration) transfer(ctx context.Context) error {
-	stopRenewal, err := m.renewQueues(ctx)
-	if err != nil {
-		return err
-	}
+	stopRenewal := m.renewQueues(ctx)
 	defer stopRenewal()
-	err = m.removeStoredShovels()
+	err := m.removeStoredShovels()
 	if err != nil {
 		return fmt.Errorf("remove the shovels of an earlier run: %w", err)
 	}
@@ -143,9 +140,9 @@ func (m *migration) conclude(ctx context.Context, left []api.Contents, failure e
 
 func (m *migration) printTotals(left []api.Contents, failure error) error {
 	moved, _ := m.totals()
-	err := m.command.Say("%d messages moved", moved)
+	err := m.o.Say("%d messages moved", moved)
 	if m.report.Streams != nil {
-		err = cmp.Or(err, m.command.Say("%d stream messages copied", m.copied))
+		err = cmp.Or(err, m.o.Say("%d stream messages copied", m.copied))
 	}
 	for _, q := range m.queues {
 		if q.books.arrived > 0 && q.books.tally.Held > 0 && !q.forecast.Missing && q.lifetime() != moves.None {

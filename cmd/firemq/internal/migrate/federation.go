@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/internal/linkdef"
-	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 // federationPrefix starts the names of the queue and the exchanges that a link has on its upstream.
@@ -31,7 +31,9 @@ func (m *migration) include(section string, object map[string]any) {
 // a link's internal exchange, FireMQ would drop the messages for a downstream until it reconnects.
 func (m *migration) addInternalExchanges(ctx context.Context) error {
 	var all []map[string]any
-	err := m.source.get(ctx, api.Path("exchanges")+"?disable_stats=true&columns=vhost,name,type,durable,auto_delete,internal,arguments", &all)
+	list := ops.ListExchanges.At().Columns("vhost,name,type,durable,auto_delete,internal,arguments")
+	list.NoStatistics = true
+	err := m.source.get(ctx, list, &all)
 	if err != nil {
 		return err
 	}

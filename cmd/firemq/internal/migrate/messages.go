@@ -12,6 +12,7 @@ import (
 
 	"github.com/firemq/firemq/cmd/firemq/internal/console"
 	"github.com/firemq/firemq/internal/moves"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -130,7 +131,7 @@ func (m *migration) moveMessages(ctx context.Context) error {
 // checkOutage follows the failure of one queue or stream. If a broker is down, each of the others
 // would wait for a timeout of its own.
 func (m *migration) checkOutage(ctx context.Context, vhost string) error {
-	_, err := m.call("GET", api.Path("whoami"), nil)
+	_, err := m.call(ops.GetCurrentUser.At())
 	if err == nil {
 		err = m.source.connect(ctx, vhost)
 		m.source.close()

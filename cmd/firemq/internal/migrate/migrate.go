@@ -23,14 +23,16 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/cmd/firemq/internal/console"
+	"github.com/firemq/firemq/internal/apiclient"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
 // migration is the state of one Run.
 type migration struct {
-	o       Options
-	command Command
-	calls   context.Context // of requests to FireMQ, which must outlast an interruption to stop the shovels
+	o     Options
+	to    Destination
+	calls context.Context // of requests to FireMQ, which must outlast an interruption to stop the shovels
 
 	source               migrationSource
 	fromStream, toStream streamEndpoint
@@ -59,9 +61,9 @@ type migrationReport struct {
 }
 
 // Run plans a migration, prints its report, and carries it out once it is confirmed.
-func Run(ctx context.Context, command Command, o Options) error {
+func Run(ctx context.Context, to Destination, o Options) error {
 	m := &migration{
-		o: o, command: command, calls: ctx, planned: map[api.Object]*migratedQueue{},
+		o: o, to: to, calls: ctx, planned: map[api.Object]*migratedQueue{},
 		source:     migrationSource{url: o.From, amqpURL: o.FromAMQP},
 		fromStream: streamEndpoint{flag: o.FromStream},
 		toStream:   streamEndpoint{flag: o.ToStream},
@@ -83,15 +85,13 @@ func (m *migration) run(ctx context.Context) error {
 		return usagef("--timeout must be positive")
 	}
 	defer m.source.close()
-	if err := m.source.open(ctx, m.command); err != nil {
+	if err := m.source.open(ctx, m.to.Client.HTTP); err != nil {
 		return err
 	}
 	if o := m.source.overview; m.o.AMQP10Queues != "" && !o.isFireMQ() && strings.HasPrefix(o.Version, "3.") {
 		return usagef("--amqp10-queues needs RabbitMQ 4, because earlier versions store all messages as AMQP 0-9-1; remove the flag")
 	}
-	if err := m.pinDestination(ctx); err != nil {
-		return err
-	}
+	m.pinDestination(ctx)
 	if err := m.planDefinitions(ctx); err != nil {
 		return err
 	}
@@ -127,27 +127,28 @@ func (m *migration) run(ctx context.Context) error {
 		return errors.New("nothing was changed: answer yes, or use --yes")
 	}
 	if !m.o.MessagesOnly {
-		path := api.Path("definitions")
+		call := ops.ImportDefinitions.At()
+		call.Document = m.document
 		if !m.o.AllowDrops {
-			path += "?" + api.MaxLostParameter + "=0"
+			call.Common.MaxLost = ops.Set[uint](0)
 		}
-		if _, err := m.call("POST", path, m.document); err != nil {
+		if _, err := m.call(call); err != nil {
 			return fmt.Errorf("import the definitions: %w", err)
 		}
-		if err := m.command.Say("definitions copied"); err != nil || m.o.DefinitionsOnly {
+		if err := m.o.Say("definitions copied"); err != nil || m.o.DefinitionsOnly {
 			return err
 		}
 	}
 	return m.transfer(ctx)
 }
 
-func (m *migration) call(method, path string, body any) ([]byte, error) {
-	return m.command.Call(m.calls, method, path, body)
+func (m *migration) call(call ops.Call) ([]byte, error) {
+	return m.to.Call(m.calls, call)
 }
 
 // request calls FireMQ's API and decodes the response.
-func (m *migration) request(method, path string, body, into any) error {
-	p, err := m.call(method, path, body)
+func (m *migration) request(call ops.Call, into any) error {
+	p, err := m.call(call)
 	if err != nil {
 		return err
 	}
@@ -155,9 +156,9 @@ func (m *migration) request(method, path string, body, into any) error {
 }
 
 // delete succeeds also if the object is missing.
-func (m *migration) delete(path string) error {
-	_, err := m.call("DELETE", path, nil)
-	if m.command.IsNotFound(err) {
+func (m *migration) delete(call ops.Call) error {
+	_, err := m.call(call)
+	if apiclient.IsNotFound(err) {
 		return nil
 	}
 	return err
@@ -177,7 +178,7 @@ func (m *migration) planDefinitions(ctx context.Context) error {
 		Name string
 		Tags []string
 	}
-	if err := m.request("GET", api.Path("whoami"), nil, &self); err != nil {
+	if err := m.request(ops.GetCurrentUser.At(), &self); err != nil {
 		return err
 	}
 	if !slices.Contains(self.Tags, "administrator") {
@@ -187,7 +188,7 @@ func (m *migration) planDefinitions(ctx context.Context) error {
 	if m.o.MessagesOnly {
 		return nil
 	}
-	if err := m.source.get(ctx, api.Path("definitions"), &m.document); err != nil {
+	if err := m.source.get(ctx, ops.ExportDefinitions.At(), &m.document); err != nil {
 		return err
 	}
 	err := m.addInternalExchanges(ctx)
@@ -228,7 +229,7 @@ func (m *migration) omit(section, key, value string) int {
 
 func (m *migration) checkListeners(ctx context.Context) error {
 	var own brokerOverview
-	if err := m.request("GET", api.Path("overview"), nil, &own); err != nil {
+	if err := m.request(ops.GetOverview.At(), &own); err != nil {
 		return err
 	}
 	seen := map[string]bool{"clustering": true, "clustering/ssl": true, "http/prometheus": true}
@@ -246,7 +247,7 @@ func (m *migration) planMessages(ctx context.Context) error {
 		return err
 	}
 	var all []sourceQueue
-	if err := m.source.get(ctx, listPath("queues", m.o.VHost)+"?disable_stats=true", &all); err != nil {
+	if err := m.source.get(ctx, listIn(m.o.VHost, &ops.ListQueues, &ops.ListVHostQueues, ops.QueueQuery{DisableStats: true}), &all); err != nil {
 		return err
 	}
 	unselected := 0
@@ -274,7 +275,7 @@ func (m *migration) planMessages(ctx context.Context) error {
 				return fmt.Errorf("%s: %w; exclude it with --queues", q, err)
 			}
 			q.amqp10 = m.o.AMQP10Queues != "" && m.overAMQP10.MatchString(q.Name)
-			resumed := counts.Consumers == 1 && m.request("GET", q.shovelPath(), nil, new(api.Shovel)) == nil
+			resumed := counts.Consumers == 1 && m.request(ops.GetShovel.At(q.VHost, q.shovelName()), new(api.Shovel)) == nil
 			if counts.Consumers > 0 && !resumed {
 				m.warn("%s has consumers; its migration finishes only after they have stopped", q)
 			}

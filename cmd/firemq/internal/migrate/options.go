@@ -3,11 +3,11 @@ package migrate
 import (
 	"context"
 	"io"
-	"net/http"
 	"net/url"
 	"time"
 
 	"github.com/firemq/firemq/internal/apiclient"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 // Options are the flags of the command, whose help describes them, and its standard streams.
@@ -23,18 +23,14 @@ type Options struct {
 	In         io.Reader
 	Out, Err   io.Writer
 	IsTerminal bool // Err is one
+	// Say prints a result in the selected output format.
+	Say func(format string, args ...any) error
 }
 
-// Command is what a migration shares with the other commands that call the management API.
-type Command interface {
-	// HTTPClient returns a client with the command's TLS settings.
-	HTTPClient() (*http.Client, error)
-	// Destination returns FireMQ's API client, and its management URL with a user and password.
-	Destination() (*apiclient.Client, url.URL, error)
-	// Call sends a request to FireMQ. Its errors advise the operator.
-	Call(ctx context.Context, method, path string, body any) ([]byte, error)
-	// IsNotFound reports whether an error of Call is the status 404.
-	IsNotFound(err error) bool
-	// Say prints a result in the selected output format.
-	Say(format string, args ...any) error
+// Destination is the FireMQ that receives the data.
+type Destination struct {
+	Client *apiclient.Client // its TLS settings also apply to the source
+	URL    url.URL           // of the management API, with a user and a password
+	// Call is Client.Call with a timeout. Its errors advise the operator.
+	Call func(context.Context, ops.Call) ([]byte, error)
 }

@@ -11,8 +11,9 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/cmd/firemq/internal/console"
+	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/internal/moves"
-	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 const (
@@ -35,15 +36,11 @@ type pass struct {
 	before    moves.Tally // at its start
 }
 
-func (q *migratedQueue) movePath() string { return api.Path("moves", q.VHost, q.Name) }
-
-func (q *migratedQueue) shovelPath() string {
-	return api.Path("shovels", "vhost", q.VHost, moves.ShovelName(q.Name))
-}
+func (q *migratedQueue) shovelName() string { return moves.ShovelName(q.Name) }
 
 func (m *migration) status(q *migratedQueue) (status moves.Status, err error) {
-	err = m.request("GET", q.movePath(), nil, &status)
-	if m.command.IsNotFound(err) { // the vhost
+	err = m.request(ops.GetMove.At(q.VHost, q.Name), &status)
+	if apiclient.IsNotFound(err) { // the vhost
 		err = nil
 	}
 	return status, err
@@ -104,7 +101,7 @@ func (m *migration) poll(q *migratedQueue) (*moves.Pass, error) {
 	}
 	err = m.settleRequeues(q, p)
 	if err == nil {
-		err = m.delete(q.shovelPath())
+		err = m.delete(ops.DeleteShovel.At(q.VHost, q.shovelName()))
 	}
 	if err != nil {
 		return nil, err
@@ -172,9 +169,9 @@ func (m *migration) startPass(ctx context.Context, q *migratedQueue) (done bool,
 	q.pass = pass{id: id, partial: quota < q.left, quota: quota, before: q.books.tally}
 	q.countedAt = time.Now()
 	m.passes++
-	_, err = m.call("PUT", q.movePath(), moves.Request{
+	_, err = m.call(ops.StartMove.With(moves.Request{
 		ID: id, URI: m.source.uri(q.VHost), Messages: quota, AMQP10: q.amqp10, Cautious: !m.bears(q, safeMargin),
-	})
+	}, q.VHost, q.Name))
 	q.pass.started = err == nil
 	return false, err
 }
@@ -237,7 +234,7 @@ func (m *migration) watchPass(ctx context.Context, q *migratedQueue, p *moves.Pa
 }
 
 func (m *migration) stopPass(q *migratedQueue) error {
-	_, err := m.call("POST", q.movePath()+"/stop", nil)
+	_, err := m.call(ops.StopMove.At(q.VHost, q.Name))
 	return err
 }
 
@@ -260,7 +257,7 @@ func (m *migration) halt(q *migratedQueue) error {
 			return fmt.Errorf("shovel %s keeps running until the destination accepts the messages that it holds, "+
 				"because the source would count their requeue toward its delivery limit", name)
 		default:
-			err = m.delete(q.shovelPath())
+			err = m.delete(ops.DeleteShovel.At(q.VHost, q.shovelName()))
 		}
 	}
 	return fmt.Errorf("shovel %s may still be running: %w", name, err)
@@ -270,11 +267,11 @@ func (m *migration) halt(q *migratedQueue) error {
 // reconnect without a bound.
 func (m *migration) removeStoredShovels() error {
 	var all []struct{ VHost, Name string }
-	err := m.request("GET", api.Path("parameters", "shovel"), nil, &all)
+	err := m.request(ops.ListComponentParameters.At("shovel"), &all)
 	for _, stored := range all {
 		for _, q := range m.queues {
 			if stored.VHost == q.VHost && stored.Name == moves.ShovelName(q.Name) {
-				err = errors.Join(err, m.chargeRequeue(q, ""), m.delete(api.Path("parameters", "shovel", q.VHost, stored.Name)))
+				err = errors.Join(err, m.chargeRequeue(q, ""), m.delete(ops.DeleteParameter.At("shovel", q.VHost, stored.Name)))
 			}
 		}
 	}

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/internal/moves"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -36,8 +38,11 @@ func isRefusal(err error) bool {
 func (m *migration) previewImport() error {
 	var p api.Preview
 	p.Import = &m.report.ImportReport
-	err := m.request("POST", api.Path("preview", "definitions"), m.document, &p)
-	if m.command.IsNotFound(err) {
+	call := ops.ImportDefinitions.At()
+	call.Document = m.document
+	call.Preview = true
+	err := m.request(call, &p)
+	if apiclient.IsNotFound(err) {
 		return errOldDestination
 	}
 	if err != nil {
@@ -135,9 +140,9 @@ func (m *migration) forecast(ctx context.Context, document map[string]any, queue
 }
 
 func (m *migration) ask(question moves.Question) (forecasts []moves.Forecast, _ error) {
-	err := m.request("POST", api.Path("check-moves"), question, &forecasts)
+	err := m.request(ops.CheckMoves.With(question), &forecasts)
 	switch {
-	case m.command.IsNotFound(err):
+	case apiclient.IsNotFound(err):
 		return nil, errOldDestination
 	case err != nil:
 		return nil, fmt.Errorf("preview the move: %w", err)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/firemq/firemq/internal/moves"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -23,7 +24,7 @@ type requeues struct {
 }
 
 func (q *migratedQueue) requeuesName() string {
-	return fmt.Sprintf("firemq-migrate.%.12x", sha256.Sum256([]byte(q.movePath())))
+	return fmt.Sprintf("firemq-migrate.%.12x", sha256.Sum256([]byte(ops.GetMove.At(q.VHost, q.Name).Path())))
 }
 
 // isLimited reports whether the source counts a pass's requeues toward a delivery limit. Every FireMQ
@@ -55,7 +56,7 @@ func (m *migration) checkRequeues(q *migratedQueue) error {
 
 func (m *migration) readRequeues() error {
 	var all []api.GlobalParameter
-	err := m.request("GET", api.Path("global-parameters"), nil, &all)
+	err := m.request(ops.ListGlobalParameters.At(), &all)
 	if err != nil {
 		return fmt.Errorf("read the attempts of earlier runs: %w", err)
 	}
@@ -106,11 +107,10 @@ func (m *migration) settleRequeues(q *migratedQueue, p *moves.Pass) error {
 
 func (m *migration) storeRequeues(q *migratedQueue, count int, pass string) (err error) {
 	r := requeues{count, pass, q.VHost, q.Name}
-	path := api.Path("global-parameters", q.requeuesName())
 	if count == 0 {
-		err = m.delete(path)
+		err = m.delete(ops.DeleteGlobalParameter.At(q.requeuesName()))
 	} else {
-		_, err = m.call("PUT", path, map[string]any{"value": r})
+		_, err = m.call(ops.PutGlobalParameter.With(ops.GlobalParameterChange{Value: ops.Set[any](r)}, q.requeuesName()))
 	}
 	if err != nil {
 		return fmt.Errorf("record the attempt on the destination: %w", err)

@@ -12,6 +12,7 @@ import (
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/internal/moves"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/internal/queuekey"
 	"github.com/firemq/firemq/mgmt/api"
 )
@@ -40,9 +41,12 @@ type policyScope struct {
 // with its statistics, which can be late or disabled.
 func (s *migrationSource) readPolicies(ctx context.Context, vhost string) error {
 	s.policies = map[policyScope][]*policy.Policy{}
-	for kind, operator := range map[string]bool{"policies": false, "operator-policies": true} {
+	for operator, list := range map[bool]ops.Call{
+		false: listIn(vhost, &ops.ListPolicies, &ops.ListVHostPolicies, ops.None{}),
+		true:  listIn(vhost, &ops.ListOperatorPolicies, &ops.ListVHostOperatorPolicies, ops.None{}),
+	} {
 		var all []jsonobject.Object
-		err := s.get(ctx, listPath(kind, vhost), &all)
+		err := s.get(ctx, list, &all)
 		if err != nil {
 			return err
 		}
@@ -99,7 +103,7 @@ type queueStatistics struct {
 }
 
 func (s *migrationSource) statistics(ctx context.Context, q *migratedQueue) (stats queueStatistics, err error) {
-	err = s.get(ctx, q.queuePath(), &stats)
+	err = s.get(ctx, ops.GetQueue.At(q.VHost, q.Name), &stats)
 	return stats, err
 }
 
@@ -124,7 +128,7 @@ func (s *migrationSource) expiresWithin(ctx context.Context, q *migratedQueue, t
 		return false
 	}
 	var page struct{ Messages []api.Browsed }
-	err := s.get(ctx, api.Path("queues", q.VHost, q.Name, "messages")+"?count=100&truncate=0", &page)
+	err := s.get(ctx, ops.BrowseQueue.With(ops.BrowseQuery{Count: 100, Truncate: new(0)}, q.VHost, q.Name), &page)
 	latest := time.Now().UnixMilli() + ttl
 	outlives := func(m api.Browsed) bool { return m.ExpiresAt == 0 || m.ExpiresAt > latest }
 	return err == nil && !slices.ContainsFunc(page.Messages, outlives)

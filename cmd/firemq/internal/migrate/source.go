@@ -18,6 +18,7 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/internal/linkdef"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -71,7 +72,7 @@ func (o *brokerOverview) port(protocol string) int {
 	return 0
 }
 
-func (s *migrationSource) open(ctx context.Context, command Command) (err error) {
+func (s *migrationSource) open(ctx context.Context, client *http.Client) (err error) {
 	s.base, err = url.Parse(s.url)
 	if err != nil || s.base.User == nil || s.base.Host == "" || s.base.Scheme != "http" && s.base.Scheme != "https" {
 		return usagef("set --from to http://USER:PASSWORD@HOST:15672 or https://..., with special characters percent-encoded")
@@ -83,11 +84,8 @@ func (s *migrationSource) open(ctx context.Context, command Command) (err error)
 			return usagef("--from-amqp needs a host and no vhost; select a vhost with --vhost")
 		}
 	}
-	s.http, err = command.HTTPClient()
-	if err != nil {
-		return err
-	}
-	if err := s.get(ctx, api.Path("overview"), &s.overview); err != nil {
+	s.http = client
+	if err := s.get(ctx, ops.GetOverview.At(), &s.overview); err != nil {
 		return err
 	}
 	scheme, port := "amqp", cmp.Or(s.overview.port("amqp"), 5672)
@@ -118,13 +116,14 @@ func (s *migrationSource) apiURL() string {
 	return s.base.Scheme + "://" + s.base.Host + strings.TrimSuffix(s.base.EscapedPath(), "/")
 }
 
-func (s *migrationSource) get(ctx context.Context, path string, into any) error {
+func (s *migrationSource) get(ctx context.Context, call ops.Call, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(s.timeout, requestTimeout))
 	defer cancel()
 	password, _ := s.base.User.Password()
 	client := apiclient.Client{URL: s.apiURL(), User: s.base.User.Username(), Password: password, HTTP: s.http}
-	address := client.URL + path
-	body, _, err := client.Do(ctx, apiclient.Request{Method: "GET", Path: path})
+	request := apiclient.NewRequest(call)
+	address := client.URL + request.Path
+	body, _, err := client.Do(ctx, request)
 	if _, ok := errors.AsType[*apiclient.Unreachable](err); ok {
 		return fmt.Errorf("cannot reach %s at %s: %w; check --from and the management plugin", s.name(), client.URL, err)
 	}

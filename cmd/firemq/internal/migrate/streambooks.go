@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -21,7 +22,7 @@ func (m *migration) closeStreamBooks(ctx context.Context) (all []balance) {
 	var health struct{ Findings []api.Finding }
 	var err error
 	if m.report.Streams != nil && m.source.overview.isFireMQ() {
-		err = m.source.get(ctx, api.Path("health", "report"), &health)
+		err = m.source.get(ctx, ops.GetHealthReport.At(), &health)
 	}
 	for _, q := range m.report.Streams {
 		b := m.streamBalance(q)
@@ -46,7 +47,7 @@ func (m *migration) streamBalance(q *migratedQueue) balance {
 		return b
 	}
 	var now streamOffsets
-	err := m.request("GET", q.queuePath(), nil, &now)
+	err := m.request(ops.GetQueue.At(q.VHost, q.Name), &now)
 	if err != nil {
 		b.fail("cannot verify the copy: %s", err)
 		return b

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 // A stream of FireMQ has offsets that no consumer receives: the markers and aborted records of Kafka
@@ -31,8 +31,6 @@ func (o *streamOffsets) count(from, to int64) int {
 	return int(n)
 }
 
-func (q *migratedQueue) queuePath() string { return api.Path("queues", q.VHost, q.Name) }
-
 // nextChunk returns no chunk if the source has delivered everything that it can.
 func (s *streamCopy) nextChunk(ctx context.Context, src *streamClient) (*streamChunk, error) {
 	deadline := time.Now().Add(src.timeout)
@@ -45,7 +43,7 @@ func (s *streamCopy) nextChunk(ctx context.Context, src *streamClient) (*streamC
 		}
 		var all []subscription
 		var offsets streamOffsets // first, so that no transaction commits unnoticed after the lag is read
-		err := cmp.Or(s.source.get(ctx, s.queuePath(), &offsets), s.source.get(ctx, api.Path("stream", "consumers", s.VHost), &all))
+		err := cmp.Or(s.source.get(ctx, ops.GetQueue.At(s.VHost, s.Name), &offsets), s.source.get(ctx, ops.ListVHostStreamConsumers.At(s.VHost), &all))
 		if err != nil {
 			return nil, err
 		}
@@ -84,7 +82,7 @@ func (s *streamCopy) checkSkipped(ctx context.Context) error {
 		return nil
 	}
 	var offsets streamOffsets
-	err := s.source.get(ctx, s.queuePath(), &offsets)
+	err := s.source.get(ctx, ops.GetQueue.At(s.VHost, s.Name), &offsets)
 	if err != nil {
 		return err
 	}

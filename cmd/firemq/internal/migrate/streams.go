@@ -13,9 +13,10 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/cmd/firemq/internal/console"
+	"github.com/firemq/firemq/internal/apiclient"
 	wire "github.com/firemq/firemq/internal/frames/stream"
 	"github.com/firemq/firemq/internal/linkdef"
-	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 // streamEndpoint is a stream protocol listener. Its URL has the scheme amqp or amqps, so that linkdef
@@ -54,10 +55,7 @@ func (e *streamEndpoint) resolve(flagName string, base url.URL, broker *brokerOv
 
 // findStreamListeners logs in to FireMQ as RabbitMQ's user, which is copied with its permissions.
 func (m *migration) findStreamListeners(ctx context.Context, own *brokerOverview) error {
-	client, management, err := m.command.Destination()
-	if err != nil {
-		return err
-	}
+	client, management := m.to.Client, m.to.URL
 	dest := url.URL{Scheme: "amqp", Host: management.Host, User: m.source.amqp.User}
 	if management.Scheme == "https" {
 		dest.Scheme = "amqps"
@@ -108,11 +106,11 @@ func (m *migration) planStream(ctx context.Context, q *migratedQueue) error {
 // hasOtherContent reports whether FireMQ's stream has messages and no migration has written to it.
 func (m *migration) hasOtherContent(q *migratedQueue) (bool, error) {
 	var existing struct{ Messages int }
-	err := m.request("GET", q.queuePath()+"?columns=messages", nil, &existing)
-	if m.command.IsNotFound(err) || err == nil && existing.Messages == 0 {
+	err := m.request(ops.GetQueue.At(q.VHost, q.Name).Columns("messages"), &existing)
+	if apiclient.IsNotFound(err) || err == nil && existing.Messages == 0 {
 		return false, nil
 	}
-	tracking, err := m.call("GET", api.Path("stream", q.VHost, q.Name, "tracking"), nil)
+	tracking, err := m.call(ops.GetStreamTracking.At(q.VHost, q.Name))
 	return !bytes.Contains(tracking, []byte(strconv.Quote(streamPublisher))), err
 }
 
@@ -168,9 +166,9 @@ func (m *migration) copyStream(ctx context.Context, q *migratedQueue) (copied in
 	for {
 		err = nil
 		if q.copy.before == nil {
-			err = m.request("GET", q.queuePath(), nil, &q.copy.before)
+			err = m.request(ops.GetQueue.At(q.VHost, q.Name), &q.copy.before)
 		}
-		if err == nil || m.command.IsNotFound(err) { // an empty stream needs no copy
+		if err == nil || apiclient.IsNotFound(err) { // an empty stream needs no copy
 			err = s.attempt(ctx)
 		}
 		q.copy.complete = err == nil

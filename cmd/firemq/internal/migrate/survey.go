@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -34,7 +35,7 @@ func (s *migrationSource) survey(ctx context.Context, vhost string) ([]api.Conte
 	}
 	vhosts := []struct{ Name string }{{vhost}}
 	if vhost == "" {
-		err := s.get(ctx, api.Path("vhosts")+"?columns=name", &vhosts)
+		err := s.get(ctx, ops.ListVHosts.At().Columns("name"), &vhosts)
 		if err != nil {
 			return nil, err
 		}
@@ -42,7 +43,7 @@ func (s *migrationSource) survey(ctx context.Context, vhost string) ([]api.Conte
 	var all []api.Contents
 	for _, v := range vhosts {
 		var inventory api.Contents
-		err := s.get(ctx, api.Path("inventory", v.Name), &inventory)
+		err := s.get(ctx, ops.GetVHostInventory.At(v.Name), &inventory)
 		if errors.Is(err, errNotFound) {
 			return s.surveyLists(ctx, vhost)
 		}
@@ -67,13 +68,13 @@ type listed struct {
 
 func (s *migrationSource) surveyLists(ctx context.Context, vhost string) ([]api.Contents, error) {
 	// Without statistics, RabbitMQ asks each classic queue instead of its management database.
-	query := "?disable_stats=true&enable_queue_totals=true"
-	if s.overview.isFireMQ() {
-		query = ""
-	}
+	direct := !s.overview.isFireMQ()
+	listQueues := listIn(vhost, &ops.ListQueues, &ops.ListVHostQueues, ops.QueueQuery{DisableStats: direct, Totals: direct})
+	listExchanges := listIn(vhost, &ops.ListExchanges, &ops.ListVHostExchanges, ops.None{})
+	listExchanges.NoStatistics = direct
 	var exchanges, queues []listed
 	// Messages travel from exchanges to queues, so this order does not miss one between the requests.
-	err := cmp.Or(s.get(ctx, listPath("exchanges", vhost)+query, &exchanges), s.get(ctx, listPath("queues", vhost)+query, &queues))
+	err := cmp.Or(s.get(ctx, listExchanges, &exchanges), s.get(ctx, listQueues, &queues))
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +85,7 @@ func (s *migrationSource) surveyLists(ctx context.Context, vhost string) ([]api.
 		all = append(all, c)
 	}
 	for _, q := range queues {
-		if query != "" && q.Type != "classic" {
+		if direct && q.Type != "classic" {
 			s.lag = tickLag
 		}
 		if q.Type == "stream" && q.Messages == nil { // RabbitMQ's totals omit streams
@@ -98,11 +99,12 @@ func (s *migrationSource) surveyLists(ctx context.Context, vhost string) ([]api.
 	return slices.DeleteFunc(all, func(c api.Contents) bool { return c.Summary == "" }), nil
 }
 
-func listPath(kind, vhost string) string {
+// listIn covers all vhosts if vhost is empty.
+func listIn[In, Out any](vhost string, all, inVHost *ops.Op[In, Out], in In) ops.Call {
 	if vhost == "" {
-		return api.Path(kind)
+		return all.With(in)
 	}
-	return api.Path(kind, vhost)
+	return inVHost.With(in, vhost)
 }
 
 func (q listed) contents() api.Contents {
