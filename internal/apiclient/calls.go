@@ -30,6 +30,16 @@ func (c *Client) Call(ctx context.Context, call ops.Call) ([]byte, http.Header, 
 	return body, header, err
 }
 
+// Probe checks that the broker is alive, or that it accepts clients. It needs no valid credentials.
+func (c *Client) Probe(ctx context.Context, ready bool) error {
+	r := Request{Method: http.MethodGet, Path: "/healthz"}
+	if ready {
+		r.Path += "?ready"
+	}
+	_, _, err := c.Do(ctx, r)
+	return err
+}
+
 // Decode parses a response.
 func Decode(body []byte, into any) error {
 	if err := api.Decode(body, into); err != nil {

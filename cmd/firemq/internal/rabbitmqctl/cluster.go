@@ -7,15 +7,15 @@ import (
 	"strconv"
 
 	cluster "github.com/firemq/firemq/internal/cluster/status"
-	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 // localOverview describes the node that receives the request, even if another one leads.
-var localOverview = api.Path("overview") + "?local=true"
+var localOverview = ops.GetOverview.With(ops.OverviewQuery{Local: true})
 
 // members returns the node's view of its cluster. It is empty for a standalone broker.
 func (c *call) members() (view cluster.Cluster, err error) {
-	err = c.get(api.Path("cluster"), &view)
+	err = c.get(ops.GetCluster.At(), &view)
 	if status(err) == 404 || err == nil && len(view.Nodes) == 1 && view.ID == "" { // 404: an older broker
 		return cluster.Cluster{}, nil
 	}
@@ -25,7 +25,7 @@ func (c *call) members() (view cluster.Cluster, err error) {
 // peerAlarms lists the alarms of all nodes but one.
 func (c *call) peerAlarms(self string) ([]string, error) {
 	var nodes []object
-	alarms, err := []string{}, c.get(api.Path("nodes"), &nodes)
+	alarms, err := []string{}, c.get(ops.ListNodes.At(), &nodes)
 	for _, n := range nodes {
 		if n.text("name") != self {
 			alarms = append(alarms, n.alarms()...)
@@ -41,7 +41,7 @@ func clusterStatus(c *call) error {
 	}
 	view, viewErr := c.members()
 	alarms, alarmErr := c.peerAlarms(o.Node)
-	inService, err := c.check("is-in-service")
+	inService, err := c.check(ops.CheckInService.At())
 	if err := cmp.Or(viewErr, alarmErr, err); err != nil {
 		return err
 	}
@@ -132,7 +132,7 @@ func awaitNodes(c *call) error {
 // quorum reports whether the node has no peers, and whether the others need it for a majority.
 func (c *call) quorum() (single, critical bool, err error) {
 	var result object
-	if err = c.get(api.Path("health", "checks", "node-is-quorum-critical"), &result); status(err) == 503 {
+	if err = c.get(ops.CheckQuorumCritical.At(), &result); status(err) == 503 {
 		return false, true, nil
 	}
 	return result.at("reason") != nil, false, err

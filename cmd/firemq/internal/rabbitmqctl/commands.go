@@ -7,14 +7,15 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net/url"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/internal/jsonobject"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -92,8 +93,8 @@ func init() {
 		{name: "update_vhost_metadata", form: "<vhost> [--description <text>] [--tags <tags>] [--default-queue-type <type>]", least: 1, most: 1, run: updateVHost},
 		{name: "set_vhost_tags", form: "<vhost> <tag> [...]", least: 1, most: -1, run: setVHostTags},
 		{name: "restart_vhost", form: "[--vhost <vhost>]", run: restartVHost},
-		{name: "enable_vhost_deletion_protection", form: "<vhost>", least: 1, most: 1, run: protectVHost("POST", `Protecting virtual host "%s" from removal by updating its metadata...`)},
-		{name: "disable_vhost_deletion_protection", form: "<vhost>", least: 1, most: 1, run: protectVHost("DELETE", `Removing deletion protection from virtual host "%s" by updating its metadata...`)},
+		{name: "enable_vhost_deletion_protection", form: "<vhost>", least: 1, most: 1, run: protectVHost(ops.ProtectVHost.At, `Protecting virtual host "%s" from removal by updating its metadata...`)},
+		{name: "disable_vhost_deletion_protection", form: "<vhost>", least: 1, most: 1, run: protectVHost(ops.UnprotectVHost.At, `Removing deletion protection from virtual host "%s" by updating its metadata...`)},
 		{name: "reconcile_vhosts", run: fine("Will try to initiate virtual host reconciliation on all reachable cluster nodes...", "", nil)},
 		vhostList.command("list_vhosts", "", 0, 0),
 		{name: "set_vhost_limits", form: "[--vhost <vhost>] <definition>", least: 1, most: 1, run: setVHostLimits},
@@ -115,18 +116,18 @@ func init() {
 		{name: "close_all_connections", form: "[--vhost <vhost> | --global] <explanation>", least: 1, most: 1, run: closeConnections},
 		{name: "close_all_user_connections", form: "<username> <explanation>", least: 2, most: 2, run: closeUserConnections},
 
-		{name: "set_policy", form: "[--vhost <vhost>] [--priority <priority>] [--apply-to <type>] <name> <pattern> <definition>", least: 3, most: 3, run: setPolicy("policies", "policy")},
-		{name: "clear_policy", form: "[--vhost <vhost>] <name>", least: 1, most: 1, run: clearPolicy("policies", "policy")},
-		policyList("policies", `Listing policies for vhost "%s" ...`).command("list_policies", "[--vhost <vhost>]", 0, 0),
-		{name: "set_operator_policy", form: "[--vhost <vhost>] [--priority <priority>] [--apply-to <type>] <name> <pattern> <definition>", least: 3, most: 3, run: setPolicy("operator-policies", "operator policy override")},
-		{name: "clear_operator_policy", form: "[--vhost <vhost>] <name>", least: 1, most: 1, run: clearPolicy("operator-policies", "operator policy")},
-		policyList("operator-policies", `Listing operator policy overrides for vhost "%s" ...`).command("list_operator_policies", "[--vhost <vhost>]", 0, 0),
+		{name: "set_policy", form: "[--vhost <vhost>] [--priority <priority>] [--apply-to <type>] <name> <pattern> <definition>", least: 3, most: 3, run: setPolicy(&ops.PutPolicy, "policy")},
+		{name: "clear_policy", form: "[--vhost <vhost>] <name>", least: 1, most: 1, run: clearPolicy(ops.DeletePolicy.At, "policy")},
+		policyList(ops.ListVHostPolicies.At, `Listing policies for vhost "%s" ...`).command("list_policies", "[--vhost <vhost>]", 0, 0),
+		{name: "set_operator_policy", form: "[--vhost <vhost>] [--priority <priority>] [--apply-to <type>] <name> <pattern> <definition>", least: 3, most: 3, run: setPolicy(&ops.PutOperatorPolicy, "operator policy override")},
+		{name: "clear_operator_policy", form: "[--vhost <vhost>] <name>", least: 1, most: 1, run: clearPolicy(ops.DeleteOperatorPolicy.At, "operator policy")},
+		policyList(ops.ListVHostOperatorPolicies.At, `Listing operator policy overrides for vhost "%s" ...`).command("list_operator_policies", "[--vhost <vhost>]", 0, 0),
 		{name: "set_parameter", form: "[--vhost <vhost>] <component> <name> <value>", least: 3, most: 3, run: setParameter},
 		{name: "clear_parameter", form: "[--vhost <vhost>] <component> <name>", least: 2, most: 2, run: clearParameter},
 		parameterList.command("list_parameters", "[--vhost <vhost>]", 0, 0),
 		shovelList.command("shovel_status", "[--vhost <vhost>]", 0, 0),
-		{name: "restart_shovel", form: "[--vhost <vhost>] <name>", least: 1, most: 1, run: changeShovel("Restarting", "/restart")},
-		{name: "delete_shovel", form: "[--vhost <vhost>] <name>", least: 1, most: 1, run: changeShovel("Deleting", "")},
+		{name: "restart_shovel", form: "[--vhost <vhost>] <name>", least: 1, most: 1, run: changeShovel("Restarting", ops.RestartShovel.At)},
+		{name: "delete_shovel", form: "[--vhost <vhost>] <name>", least: 1, most: 1, run: changeShovel("Deleting", ops.DeleteShovel.At)},
 		federationList.command("federation_status", "[--only-down]", 0, 0),
 		{name: "restart_federation_link", form: "<link_id>", least: 1, most: 1, run: restartFederationLink},
 		{name: "set_global_parameter", form: "<name> <value>", least: 2, most: 2, run: setGlobal},
@@ -212,11 +213,8 @@ func otherwise(err, instead error) error {
 
 // Users.
 
-// userOf reads a user as it is, to be put back with one thing changed.
-func (c *call) userOf(name string) (map[string]any, error) {
-	var u map[string]any
-	err := c.get(api.Path("users", name), &u)
-	return u, otherwise(err, noUser(name))
+func (c *call) requireUser(name string) error {
+	return otherwise(c.do(ops.GetUser.At(name)), noUser(name))
 }
 
 func addUser(c *call) error {
@@ -226,19 +224,11 @@ func addUser(c *call) error {
 	if err != nil {
 		return err
 	}
-	switch _, err := c.userOf(name); {
-	case err == nil:
+	err = c.broker().AddUser(name, "", func() (string, error) { return password, nil }, c.has("pre-hashed-password"))
+	if errors.Is(err, apiclient.ErrExists) {
 		return failed(exitSoftware, `User "%s" already exists`, name)
-	case !isNoUser(err):
-		return err
 	}
-	body := map[string]any{"tags": ""}
-	if c.has("pre-hashed-password") {
-		body["password_hash"] = password
-	} else {
-		body["password"] = password
-	}
-	if err := c.do("PUT", api.Path("users", name), body); err != nil {
+	if err != nil {
 		return err
 	}
 	c.announce("Done. Don't forget to grant the user permissions to some virtual hosts! See 'rabbitmqctl help set_permissions' to learn more.")
@@ -269,7 +259,7 @@ func isNoUser(err error) bool {
 func deleteUser(c *call) error {
 	c.announce(`Deleting user "%s" ...`, c.args[0])
 	// As in RabbitMQ, a missing user is no error, so that a script can run again.
-	return otherwise(c.do("DELETE", api.Path("users", c.args[0]), nil), nil)
+	return otherwise(c.do(ops.DeleteUser.At(c.args[0])), nil)
 }
 
 func changePassword(c *call) error {
@@ -278,24 +268,13 @@ func changePassword(c *call) error {
 	if err != nil {
 		return err
 	}
-	u, err := c.userOf(c.args[0])
-	if err != nil {
-		return err
-	}
-	delete(u, "password_hash")
-	delete(u, "hashing_algorithm")
-	u["password"] = password
-	return c.do("PUT", api.Path("users", c.args[0]), u)
+	err = c.broker().ChangePassword(c.args[0], func() (string, error) { return password, nil })
+	return otherwise(err, noUser(c.args[0]))
 }
 
 func clearPassword(c *call) error {
 	c.announce(`Clearing password for user "%s" ...`, c.args[0])
-	u, err := c.userOf(c.args[0])
-	if err != nil {
-		return err
-	}
-	u["password_hash"] = ""
-	return c.do("PUT", api.Path("users", c.args[0]), u)
+	return otherwise(c.broker().ClearPassword(c.args[0]), noUser(c.args[0]))
 }
 
 // authenticateUser asks who the user is: a right password is known by any other answer than that it is wrong.
@@ -322,12 +301,7 @@ func setUserTags(c *call) error {
 		tags = append(tags, api.SplitTags(a)...)
 	}
 	c.announce(`Setting tags for user "%s" to [%s] ...`, name, strings.Join(tags, ", "))
-	u, err := c.userOf(name)
-	if err != nil {
-		return err
-	}
-	u["tags"] = tags
-	return c.do("PUT", api.Path("users", name), u)
+	return otherwise(c.broker().SetTags(name, strings.Join(tags, ",")), noUser(name))
 }
 
 // limitsFrom reads the definition of limits, numbers by name.
@@ -340,13 +314,13 @@ func limitsFrom(text string) (map[string]json.Number, error) {
 }
 
 // setLimits puts each limit, in the order of their names.
-func (c *call) setLimits(kind, owner, definition string, missing error) error {
+func (c *call) setLimits(op *ops.Op[ops.Limit, ops.None], owner, definition string, missing error) error {
 	m, err := limitsFrom(definition)
 	if err != nil {
 		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(m)) {
-		if err := c.do("PUT", api.Path(kind, owner, name), map[string]any{"value": m[name]}); err != nil {
+		if err := c.do(op.With(ops.Limit{Value: ops.SetAs[int](m[name])}, owner, name)); err != nil {
 			return otherwise(err, missing)
 		}
 	}
@@ -354,23 +328,23 @@ func (c *call) setLimits(kind, owner, definition string, missing error) error {
 }
 
 // limitsOf reads the limits of one owner, or all.
-func (c *call) limitsOf(kind string, owner ...string) (list []object, err error) {
-	err = c.get(api.Path(kind, owner...), &list)
+func (c *call) limitsOf(op ops.Call) (list []object, err error) {
+	err = c.get(op, &list)
 	return list, err
 }
 
 func setUserLimits(c *call) error {
 	c.announce(`Setting user limits to "%s" for user "%s" ...`, c.args[1], c.args[0])
-	if _, err := c.userOf(c.args[0]); err != nil {
+	if err := c.requireUser(c.args[0]); err != nil {
 		return err
 	}
-	return c.setLimits("user-limits", c.args[0], c.args[1], noUser(c.args[0]))
+	return c.setLimits(&ops.PutUserLimit, c.args[0], c.args[1], noUser(c.args[0]))
 }
 
 func clearUserLimits(c *call) error {
 	name, limit := c.args[0], c.args[1]
 	c.announce(`Clearing "%s" limit for user "%s" ...`, limit, name)
-	if _, err := c.userOf(name); err != nil {
+	if err := c.requireUser(name); err != nil {
 		return err
 	}
 	names := []string{limit}
@@ -378,7 +352,7 @@ func clearUserLimits(c *call) error {
 		names = []string{"max-connections", "max-channels"}
 	}
 	for _, n := range names {
-		if err := c.do("DELETE", api.Path("user-limits", name, n), nil); err != nil && status(err) != 404 {
+		if err := c.do(ops.DeleteUserLimit.At(name, n)); err != nil && status(err) != 404 {
 			return err
 		}
 	}
@@ -389,14 +363,14 @@ func listUserLimits(c *call) error {
 	name, one := c.options["user"]
 	if one {
 		c.announce(`Listing limits for user "%s" ...`, name)
-		if _, err := c.userOf(name); err != nil {
+		if err := c.requireUser(name); err != nil {
 			return err
 		}
-		list, err := c.limitsOf("user-limits", name)
+		list, err := c.limitsOf(ops.GetUserLimits.At(name))
 		return c.oneLimit(list, "{}", err)
 	}
 	c.announce("Listing limits for all users ...")
-	list, err := c.limitsOf("user-limits")
+	list, err := c.limitsOf(ops.ListUserLimits.At())
 	return c.allLimits("user", list, err)
 }
 
@@ -424,42 +398,40 @@ func (c *call) allLimits(owner string, list []object, err error) error {
 
 // Permissions.
 
-// userInVHost finds out what a 404 about a user in a vhost means.
+// userInVHost gives a missing user or vhost RabbitMQ's text.
 func (c *call) userInVHost(err error, user string) error {
-	if r, ok := errors.AsType[*refusal](err); !ok || r.status != 404 && r.reason != "vhost_or_user_not_found" {
-		return err
+	switch apiclient.Code(err) {
+	case ops.UserNotFound:
+		return noUser(user)
+	case ops.VHostNotFound:
+		return noVHost(c.vhost())
 	}
-	if _, err := c.userOf(user); err != nil {
-		return err
-	}
-	return noVHost(c.vhost())
+	return err
 }
 
 func setPermissions(c *call) error {
 	c.announce(`Setting permissions for user "%s" in vhost "%s" ...`, c.args[0], c.vhost())
-	if _, err := c.userOf(c.args[0]); isNoUser(err) {
+	if err := c.requireUser(c.args[0]); isNoUser(err) {
 		return failed(exitNoUser, "User %s does not exist", c.args[0])
 	} else if err != nil {
 		return err
 	}
-	return c.userInVHost(c.do("PUT", api.Path("permissions", c.vhost(), c.args[0]),
-		map[string]string{"configure": c.args[1], "write": c.args[2], "read": c.args[3]}), c.args[0])
+	return c.userInVHost(c.do(ops.PutPermission.With(ops.PermissionChange{Configure: c.args[1], Write: c.args[2], Read: c.args[3]}, c.vhost(), c.args[0])), c.args[0])
 }
 
 func setPermissionsGlobally(c *call) error {
 	c.announce(`Setting permissions for user "%s" in all virtual hosts ...`, c.args[0])
-	if _, err := c.userOf(c.args[0]); isNoUser(err) {
+	if err := c.requireUser(c.args[0]); isNoUser(err) {
 		return failed(exitNoUser, "User %s does not exist", c.args[0])
 	} else if err != nil {
 		return err
 	}
 	var vhosts []api.VHost
-	if err := c.get(api.Path("vhosts"), &vhosts); err != nil {
+	if err := c.get(ops.ListVHosts.At(), &vhosts); err != nil {
 		return err
 	}
 	for i := range vhosts {
-		if err := c.do("PUT", api.Path("permissions", vhosts[i].Name, c.args[0]),
-			map[string]string{"configure": c.args[1], "write": c.args[2], "read": c.args[3]}); err != nil {
+		if err := c.do(ops.PutPermission.With(ops.PermissionChange{Configure: c.args[1], Write: c.args[2], Read: c.args[3]}, vhosts[i].Name, c.args[0])); err != nil {
 			return err
 		}
 	}
@@ -468,57 +440,63 @@ func setPermissionsGlobally(c *call) error {
 
 func clearPermissions(c *call) error {
 	c.announce(`Clearing permissions for user "%s" in vhost "%s" ...`, c.args[0], c.vhost())
-	return c.cleared(c.do("DELETE", api.Path("permissions", c.vhost(), c.args[0]), nil))
+	return c.cleared(c.do(ops.DeletePermission.At(c.vhost(), c.args[0])))
 }
 
 // cleared takes it as done when there was nothing to clear, but for users and vhosts that do not exist.
 func (c *call) cleared(err error) error {
-	if status(err) != 404 {
-		return err
+	if code := apiclient.Code(err); code == ops.PermissionNotFound || code == ops.TopicPermissionNotFound {
+		return nil
 	}
-	if _, err := c.userOf(c.args[0]); err != nil {
-		return err
-	}
-	return otherwise(c.do("GET", api.Path("vhosts", c.vhost()), nil), noVHost(c.vhost()))
+	return c.userInVHost(err, c.args[0])
 }
 
 func setTopicPermissions(c *call) error {
 	c.announce(`Setting topic permissions on "%s" for user "%s" in vhost "%s" ...`, c.args[1], c.args[0], c.vhost())
-	if _, err := c.userOf(c.args[0]); err != nil {
+	if err := c.requireUser(c.args[0]); err != nil {
 		return err
 	}
-	return c.userInVHost(c.do("PUT", api.Path("topic-permissions", c.vhost(), c.args[0]),
-		map[string]string{"exchange": c.args[1], "write": c.args[2], "read": c.args[3]}), c.args[0])
+	return c.userInVHost(c.do(ops.PutTopicPermission.With(ops.TopicPermissionChange{Exchange: c.args[1], Write: c.args[2], Read: c.args[3]}, c.vhost(), c.args[0])), c.args[0])
 }
 
 func clearTopicPermissions(c *call) error {
-	where := api.Path("topic-permissions", c.vhost(), c.args[0])
+	where := ops.DeleteTopicPermissions.At(c.vhost(), c.args[0])
 	if len(c.args) == 2 {
 		c.announce(`Clearing topic permissions on "%s" for user "%s" in vhost "%s" ...`, c.args[1], c.args[0], c.vhost())
-		where = api.Path("topic-permissions", c.vhost(), c.args[0], c.args[1])
+		where = ops.DeleteExchangeTopicPermission.At(c.vhost(), c.args[0], c.args[1])
 	} else {
 		c.announce(`Clearing topic permissions for user "%s" in vhost "%s" ...`, c.args[0], c.vhost())
 	}
-	return c.cleared(c.do("DELETE", where, nil))
+	return c.cleared(c.do(where))
 }
 
 // Vhosts.
 
 func addVHost(c *call) error {
 	c.announce(`Adding vhost "%s" ...`, c.args[0])
-	if err := c.do("GET", api.Path("vhosts", c.args[0]), nil); err == nil {
+	err := c.broker().AddVHost(c.args[0], c.vhostSettings())
+	if errors.Is(err, apiclient.ErrExists) {
 		return nil // it stays as it is
 	}
-	body := map[string]any{"description": c.options["description"], "tags": c.options["tags"]}
-	if kind := c.options["default-queue-type"]; kind != "" {
-		body["default_queue_type"] = kind
+	return err
+}
+
+func (c *call) vhostSettings() (s apiclient.VHostSettings) {
+	if c.has("description") {
+		s.Description = new(c.options["description"])
 	}
-	return c.do("PUT", api.Path("vhosts", c.args[0]), body)
+	if c.has("tags") {
+		s.Tags = new(api.SplitTags(c.options["tags"]))
+	}
+	if c.has("default-queue-type") {
+		s.DefaultQueueType = new(c.options["default-queue-type"])
+	}
+	return s
 }
 
 func deleteVHost(c *call) error {
 	c.announce(`Deleting vhost "%s" ...`, c.args[0])
-	err := c.do("DELETE", api.Path("vhosts", c.args[0]), nil)
+	err := c.do(ops.DeleteVHost.At(c.args[0]))
 	if status(err) == 412 {
 		return failed(exitData, "Cannot delete this virtual host: it is protected from deletion. To lift the protection, inspect and update its metadata")
 	}
@@ -527,32 +505,18 @@ func deleteVHost(c *call) error {
 }
 
 // changeVHost puts a vhost back with something changed; absent is the error when there is none.
-func (c *call) changeVHost(name string, changes map[string]any, absent error) error {
-	var v api.VHost
-	if err := c.get(api.Path("vhosts", name), &v); err != nil {
-		return otherwise(err, absent)
-	}
-	body := map[string]any{"description": v.Description, "tags": v.Tags, "tracing": v.Tracing}
-	if kind := v.Metadata.DefaultQueueType; kind != "" {
-		body["default_queue_type"] = kind
-	}
-	maps.Copy(body, changes)
-	return c.do("PUT", api.Path("vhosts", name), body)
+func (c *call) changeVHost(name string, changes apiclient.VHostSettings, absent error) error {
+	return otherwise(c.broker().ChangeVHost(name, changes), absent)
 }
 
 func setVHostTags(c *call) error {
 	c.announce(`Setting tags for virtual host "%s" to [%s] ...`, c.args[0], strings.Join(c.args[1:], ", "))
-	return c.changeVHost(c.args[0], map[string]any{"tags": append([]string{}, c.args[1:]...)}, failed(exitData, `Virtual host "%s" does not exist`, c.args[0]))
+	return c.changeVHost(c.args[0], apiclient.VHostSettings{Tags: new(api.Tags(c.args[1:]))}, failed(exitData, `Virtual host "%s" does not exist`, c.args[0]))
 }
 
 func updateVHost(c *call) error {
-	changes := map[string]any{}
-	for option, field := range map[string]string{"description": "description", "tags": "tags", "default-queue-type": "default_queue_type"} {
-		if v, ok := c.options[option]; ok {
-			changes[field] = v
-		}
-	}
-	if len(changes) == 0 {
+	changes := c.vhostSettings()
+	if changes == (apiclient.VHostSettings{}) {
 		return c.badArguments("not enough arguments.")
 	}
 	if kind, ok := c.options["default-queue-type"]; ok && kind != "quorum" && kind != "classic" && kind != "stream" {
@@ -569,8 +533,8 @@ func restartVHost(c *call) error {
 		return err
 	}
 	c.announce("Trying to restart vhost '%s' on node '%s' ...", c.vhost(), node)
-	if err := c.do("POST", api.Path("vhosts", c.vhost(), "start", node), nil); err != nil {
-		if r, ok := errors.AsType[*refusal](err); ok && strings.Contains(r.reason, "no_such_vhost") {
+	if err := c.do(ops.StartVHost.At(c.vhost(), node)); err != nil {
+		if status(err) != 0 && strings.Contains(err.Error(), "no_such_vhost") {
 			return failed(exitSoftware, "Failed to start vhost '%s' on node '%s'\nReason: it does not exist", c.vhost(), node)
 		}
 		return err
@@ -578,10 +542,10 @@ func restartVHost(c *call) error {
 	return c.result(fmt.Sprintf("Vhost '%s' is already running on node '%s'", c.vhost(), node), nil)
 }
 
-func protectVHost(method, announced string) func(c *call) error {
+func protectVHost(op ops.Locator, announced string) func(c *call) error {
 	return func(c *call) error {
 		c.announce(announced, c.args[0])
-		return otherwise(c.do(method, api.Path("vhosts", c.args[0], "deletion", "protection"), nil),
+		return otherwise(c.do(op(c.args[0])),
 			failed(exitData, "Virtual host '%s' does not exist", c.args[0]))
 	}
 }
@@ -592,7 +556,7 @@ func (c *call) trace(on bool) error {
 		doing, done = "Starting", "enabled"
 	}
 	c.announce(`%s tracing for vhost "%s" ...`, doing, c.vhost())
-	if err := c.changeVHost(c.vhost(), map[string]any{"tracing": on}, noVHost(c.vhost())); err != nil {
+	if err := c.changeVHost(c.vhost(), apiclient.VHostSettings{Tracing: &on}, noVHost(c.vhost())); err != nil {
 		return err
 	}
 	return c.say("Trace %s for vhost %s", done, c.vhost())
@@ -600,7 +564,7 @@ func (c *call) trace(on bool) error {
 
 func setVHostLimits(c *call) error {
 	c.announce(`Setting vhost limits to "%s" for vhost "%s" ...`, c.args[0], c.vhost())
-	if err := c.setLimits("vhost-limits", c.vhost(), c.args[0], noVHost(c.vhost())); err != nil {
+	if err := c.setLimits(&ops.PutVHostLimit, c.vhost(), c.args[0], noVHost(c.vhost())); err != nil {
 		return err
 	}
 	given, _ := limitsFrom(c.args[0])
@@ -613,7 +577,7 @@ func clearVHostLimits(c *call) error {
 }
 
 func (c *call) clearVHostLimitsExcept(keep map[string]json.Number) error {
-	list, err := c.limitsOf("vhost-limits", c.vhost())
+	list, err := c.limitsOf(ops.GetVHostLimits.At(c.vhost()))
 	if err != nil {
 		return otherwise(err, noVHost(c.vhost()))
 	}
@@ -621,7 +585,7 @@ func (c *call) clearVHostLimitsExcept(keep map[string]json.Number) error {
 		limits, _ := o["value"].(map[string]any)
 		maps.DeleteFunc(limits, func(name string, _ any) bool { return keep[name] != "" })
 		for _, name := range slices.Sorted(maps.Keys(limits)) {
-			if err := c.do("DELETE", api.Path("vhost-limits", c.vhost(), name), nil); err != nil && status(err) != 404 {
+			if err := c.do(ops.DeleteVHostLimit.At(c.vhost(), name)); err != nil && status(err) != 404 {
 				return err
 			}
 		}
@@ -632,36 +596,35 @@ func (c *call) clearVHostLimitsExcept(keep map[string]json.Number) error {
 func listVHostLimits(c *call) error {
 	if c.has("global") {
 		c.announce("Listing limits for all vhosts ...")
-		list, err := c.limitsOf("vhost-limits")
+		list, err := c.limitsOf(ops.ListVHostLimits.At())
 		return c.allLimits("vhost", list, err)
 	}
 	c.announce(`Listing limits for vhost "%s" ...`, c.vhost())
-	list, err := c.limitsOf("vhost-limits", c.vhost())
+	list, err := c.limitsOf(ops.GetVHostLimits.At(c.vhost()))
 	return c.oneLimit(list, "", otherwise(err, noVHost(c.vhost())))
 }
 
 // Queues and connections.
 
 func deleteQueue(c *call) error {
-	q, said := url.Values{}, ""
+	q, said := ops.QueueDeletion{}, ""
 	if c.has("if-empty") {
-		q.Set("if-empty", "true")
+		q.IfEmpty = true
 		said += " if queue is empty"
 	}
 	if c.has("if-unused") {
-		q.Set("if-unused", "true")
+		q.IfUnused = true
 		if said != "" {
 			said += " and"
 		}
 		said += " if queue is unused"
 	}
 	c.announce("Deleting queue '%s' on vhost '%s'%s ...", c.args[0], c.vhost(), said)
-	where := api.Path("queues", c.vhost(), c.args[0])
 	var queue api.Queue
-	if err := c.get(where, &queue); err != nil {
+	if err := c.get(ops.GetQueue.At(c.vhost(), c.args[0]), &queue); err != nil {
 		return otherwise(err, failed(exitUsage, "No such queue was found"))
 	}
-	if err := c.do("DELETE", where+"?"+q.Encode(), nil); err != nil {
+	if err := c.do(ops.DeleteQueue.With(q, c.vhost(), c.args[0])); err != nil {
 		return otherwise(err, failed(exitUsage, "No such queue was found"))
 	}
 	c.announce("Queue was successfully deleted with %d ready messages", queue.Ready)
@@ -670,7 +633,7 @@ func deleteQueue(c *call) error {
 
 func purgeQueue(c *call) error {
 	c.announce("Purging queue '%s' in vhost '%s' ...", c.args[0], c.vhost())
-	return otherwise(c.do("DELETE", api.Path("queues", c.vhost(), c.args[0], "contents"), nil), failed(exitData, "Object (queue, stream, exchange, etc) was not found"))
+	return otherwise(c.do(ops.PurgeQueue.At(c.vhost(), c.args[0])), failed(exitData, "Object (queue, stream, exchange, etc) was not found"))
 }
 
 // closeConnection takes the pid that list_connections shows, or the connection's name.
@@ -681,14 +644,13 @@ func closeConnection(c *call) error {
 
 // closeConnection takes the name or the pid of a connection.
 func (c *call) closeConnection(id, reason string) error {
-	c.options["reason"] = reason
 	all, err := c.connections()
 	if err != nil {
 		return err
 	}
 	for _, k := range all {
 		if k.Name == id || pid(k.Name, nil) == id {
-			if err := c.do("DELETE", api.Path("connections", k.Name), nil); status(err) != 404 {
+			if err := c.do(ops.CloseConnection.With(ops.CloseReason{Reason: reason}, k.Name)); status(err) != 404 {
 				return err
 			}
 		}
@@ -697,7 +659,7 @@ func (c *call) closeConnection(id, reason string) error {
 }
 
 func (c *call) connections() (all []api.Connection, err error) {
-	err = c.get(api.Path("connections"), &all)
+	err = c.get(ops.ListConnections.At(), &all)
 	return all, err
 }
 
@@ -707,7 +669,6 @@ func closeConnections(c *call) error {
 	} else {
 		c.announce("Closing all connections in vhost %s, reason: %s...", c.vhost(), c.args[0])
 	}
-	c.options["reason"] = c.args[0]
 	all, err := c.connections()
 	if err != nil {
 		return err
@@ -720,7 +681,7 @@ func closeConnections(c *call) error {
 		if limit, _ := strconv.Atoi(c.options["limit"]); limit > 0 && closed == limit {
 			break
 		}
-		switch err := c.do("DELETE", api.Path("connections", k.Name), nil); {
+		switch err := c.do(ops.CloseConnection.With(ops.CloseReason{Reason: c.args[0]}, k.Name)); {
 		case err == nil:
 			closed++
 		case status(err) != 404:
@@ -733,13 +694,12 @@ func closeConnections(c *call) error {
 
 func closeUserConnections(c *call) error {
 	c.announce("Closing connections of user %s, reason: %s...", c.args[0], c.args[1])
-	c.options["reason"] = c.args[1]
-	return c.do("DELETE", api.Path("connections/username", c.args[0]), nil)
+	return c.do(ops.CloseUserConnections.With(ops.CloseReason{Reason: c.args[1]}, c.args[0]))
 }
 
 // Policies and parameters.
 
-func setPolicy(kind, said string) func(c *call) error {
+func setPolicy(op *ops.Op[ops.PolicyChange, ops.None], said string) func(c *call) error {
 	return func(c *call) error {
 		name, pattern, text := c.args[0], c.args[1], c.args[2]
 		priority := cmp.Or(c.options["priority"], "0")
@@ -752,16 +712,20 @@ func setPolicy(kind, said string) func(c *call) error {
 		if err != nil {
 			return failed(exitUnavailable, "priority %s is not a number", priority)
 		}
-		return otherwise(c.do("PUT", api.Path(kind, c.vhost(), name), map[string]any{
-			"pattern": pattern, "definition": definition, "priority": n, "apply-to": cmp.Or(c.options["apply-to"], "all"),
-		}), noVHost(c.vhost()))
+		keys, ok := definition.(map[string]any)
+		if !ok {
+			return failed(exitUnavailable, "the definition %s is not a JSON object", text)
+		}
+		return otherwise(c.do(op.With(ops.PolicyChange{
+			Pattern: pattern, Definition: keys, Priority: n, ApplyTo: cmp.Or(c.options["apply-to"], "all"),
+		}, c.vhost(), name)), noVHost(c.vhost()))
 	}
 }
 
-func clearPolicy(kind, said string) func(c *call) error {
+func clearPolicy(op ops.Locator, said string) func(c *call) error {
 	return func(c *call) error {
 		c.announce(`Clearing %s "%s" on vhost "%s" ...`, said, c.args[0], c.vhost())
-		return noParameter(c.do("DELETE", api.Path(kind, c.vhost(), c.args[0]), nil))
+		return noParameter(c.do(op(c.vhost(), c.args[0])))
 	}
 }
 
@@ -780,12 +744,12 @@ func setParameter(c *call) error {
 	if err != nil {
 		return err
 	}
-	return otherwise(c.do("PUT", api.Path("parameters", c.args[0], c.vhost(), c.args[1]), map[string]any{"value": v}), noVHost(c.vhost()))
+	return otherwise(c.do(ops.PutParameter.With(ops.ParameterChange{Value: ops.Set[any](v)}, c.args[0], c.vhost(), c.args[1])), noVHost(c.vhost()))
 }
 
 func clearParameter(c *call) error {
 	c.announce(`Clearing runtime parameter "%s" for component "%s" on vhost "%s" ...`, c.args[1], c.args[0], c.vhost())
-	return noParameter(c.do("DELETE", api.Path("parameters", c.args[0], c.vhost(), c.args[1]), nil))
+	return noParameter(c.do(ops.DeleteParameter.At(c.args[0], c.vhost(), c.args[1])))
 }
 
 func setGlobal(c *call) error {
@@ -794,17 +758,17 @@ func setGlobal(c *call) error {
 	if err != nil {
 		return err
 	}
-	return c.do("PUT", api.Path("global-parameters", c.args[0]), map[string]any{"value": v})
+	return c.do(ops.PutGlobalParameter.With(ops.GlobalParameterChange{Value: ops.Set[any](v)}, c.args[0]))
 }
 
 func clearGlobal(c *call) error {
 	c.announce(`Clearing global runtime parameter "%s" ...`, c.args[0])
-	return noParameter(c.do("DELETE", api.Path("global-parameters", c.args[0]), nil))
+	return noParameter(c.do(ops.DeleteGlobalParameter.At(c.args[0])))
 }
 
 func setClusterName(c *call) error {
 	c.announce("Setting cluster name to %s ...", c.args[0])
-	return c.do("PUT", api.Path("cluster-name"), map[string]string{"name": c.args[0]})
+	return c.do(ops.PutClusterName.With(ops.ClusterName{Name: c.args[0]}))
 }
 
 func enableFlag(c *call) error {
@@ -813,7 +777,9 @@ func enableFlag(c *call) error {
 		return nil
 	}
 	c.announce(`Enabling feature flag "%s" ...`, c.args[0])
-	return c.do("PUT", api.Path("feature-flags", c.args[0], "enable"), map[string]any{})
+	op := ops.EnableFeatureFlag.At(c.args[0])
+	op.Document = ops.None{} // RabbitMQ expects a JSON body
+	return c.do(op)
 }
 
 // Limits and definitions.
@@ -825,24 +791,24 @@ func fraction(text string) (float64, bool) {
 }
 
 func setMemory(c *call) error {
-	body, said := map[string]any{}, c.args[0]
+	body, said := ops.NodeLimits{}, c.args[0]
 	if c.args[0] == "absolute" {
 		if len(c.args) < 2 {
 			return c.badArguments("not enough arguments.")
 		}
-		body["memory"], said = c.args[1], c.args[1]+" bytes"
+		body.Memory, said = ops.Set(c.args[1]), c.args[1]+" bytes"
 	} else {
 		f, ok := fraction(c.args[0])
 		if !ok || f > 1 || len(c.args) > 1 {
 			return c.badArgument("The threshold should be a fraction between 0.0 and 1.0")
 		}
-		body["memory_fraction"] = f
+		body.MemoryFraction = ops.Set(f)
 	}
 	return c.limit("Setting memory threshold on %s to %s ...", said, body)
 }
 
 func setDiskFree(c *call) error {
-	body, said := map[string]any{}, c.args[0]+" bytes"
+	body, said := ops.NodeLimits{}, c.args[0]+" bytes"
 	if c.args[0] == "mem_relative" {
 		if len(c.args) < 2 {
 			return c.badArguments("not enough arguments.")
@@ -851,33 +817,33 @@ func setDiskFree(c *call) error {
 		if !ok {
 			return c.badArguments("Bad argument: The fraction should be 0.0 or more")
 		}
-		body["disk_free_fraction"], said = f, c.args[1]+" times the total RAM"
+		body.DiskFreeFraction, said = ops.Set(f), c.args[1]+" times the total RAM"
 	} else {
-		body["disk_free"] = c.args[0]
+		body.DiskFree = ops.Set(c.args[0])
 	}
 	return c.limit("Setting disk free limit on %s to %s ...", said, body)
 }
 
-func (c *call) limit(announced, said string, body map[string]any) error {
+func (c *call) limit(announced, said string, body ops.NodeLimits) error {
 	node, err := c.nodeName()
 	if err != nil {
 		return err
 	}
 	c.announce(announced, node, said)
-	return c.do("PUT", api.Path("nodes", node, "limits"), body)
+	return c.do(ops.PutNodeLimits.With(body, node))
 }
 
 func setLogLevel(c *call) error {
 	c.announce(`Setting log level to "%s" ...`, c.args[0])
 	aliases := map[string]string{"notice": "info", "critical": "error", "none": "off"}
-	return c.do("PUT", api.Path("log-level"), map[string]any{"level": cmp.Or(aliases[c.args[0]], c.args[0])})
+	return c.do(ops.PutLogLevel.With(ops.LogLevel{Level: cmp.Or(aliases[c.args[0]], c.args[0])}))
 }
 
 func exportDefinitions(c *call) error {
 	if c.args[0] != "-" {
 		c.announce(`Exporting definitions in JSON to a file at "%s" ...`, c.args[0])
 	}
-	p, err := c.request(c.user, c.pass, "GET", api.Path("definitions"), nil)
+	p, err := c.request(ops.ExportDefinitions.At())
 	if err != nil {
 		return err
 	}
@@ -897,7 +863,9 @@ func importDefinitions(c *call) error {
 	if err != nil {
 		return failed(exitUnavailable, "%s", err)
 	}
-	if err := c.do("POST", api.Path("definitions"), p); err != nil {
+	op := ops.ImportDefinitions.At()
+	op.Document = p
+	if err := c.do(op); err != nil {
 		return err
 	}
 	return c.say("Successfully started definition import. This process is asynchronous and can take some time.")

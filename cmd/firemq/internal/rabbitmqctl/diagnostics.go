@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 // The checks and reports of rabbitmq-diagnostics, rabbitmq-queues and rabbitmq-upgrade that are more than node.go has.
@@ -98,7 +98,7 @@ func memoryBreakdown(c *call) error {
 		return err
 	}
 	var answer struct{ Memory map[string]any }
-	if err := c.get(api.Path("nodes", node, "memory"), &answer); err != nil {
+	if err := c.get(ops.GetNodeMemory.At(node), &answer); err != nil {
 		return err
 	}
 	c.announce("Reporting memory breakdown on node %s...", node)
@@ -132,7 +132,7 @@ func checkCertificates(c *call) error {
 		return err
 	}
 	c.announce("Checking certificate expiration for all certificates on node %s ...", node)
-	switch ok, err := c.check(fmt.Sprintf("certificate-expiration/%d/%s", within, unit)); {
+	switch ok, err := c.check(ops.CheckCertificates.At(strconv.Itoa(within), unit)); {
 	case err != nil:
 		return err
 	case !ok:
@@ -193,7 +193,7 @@ func report(c *call) error {
 		}
 	}
 	var vhosts []object
-	if err := c.get(api.Path("vhosts"), &vhosts); err != nil {
+	if err := c.get(ops.ListVHosts.At(), &vhosts); err != nil {
 		return err
 	}
 	type listed struct {
@@ -226,7 +226,7 @@ func quorumStatus(c *call) error {
 	}
 	c.announce("Status of queue %s on node %s ...", c.args[0], node)
 	var q object
-	switch err := c.get(api.Path("queues", c.vhost(), c.args[0]), &q); {
+	switch err := c.get(ops.GetQueue.At(c.vhost(), c.args[0]), &q); {
 	case status(err) == 404:
 		return &failure{status: exitData, bare: true, text: fmt.Sprintf("queue '%s' was not found in virtual host '%s'", c.args[0], c.vhost())}
 	case err != nil:
@@ -275,7 +275,7 @@ func shrink(c *call) error {
 		return failed(exitUnavailable, "{:node_not_running, :%s}", c.args[0])
 	}
 	var queues []object
-	if err := c.get(api.Path("queues")+"?columns=vhost,name,type", &queues); err != nil {
+	if err := c.get(ops.ListQueues.At().Columns("vhost,name,type"), &queues); err != nil {
 		return err
 	}
 	var rows [][]any

@@ -5,7 +5,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 // expressions are the Erlang that scripts and client test suites give to eval. There is no Erlang here: what is
@@ -18,7 +18,7 @@ var expressions = []struct {
 	{regexp.MustCompile(`^rabbit_nodes:reached_target_cluster_size\(\)$`), reachedTargetSize},
 	{healthProbe, runHealthProbe},
 	{regexp.MustCompile(`^rabbit:is_(?:running|booted|serving)\((?:node\(\))?\)$`), func(c *call, _ string, _ []string) (string, error) {
-		ok, err := c.check("ready-to-serve-clients")
+		ok, err := c.check(ops.CheckServing.At())
 		return fmt.Sprint(ok), err
 	}},
 	{regexp.MustCompile(`^rabbit_alarm:set_alarm\(\{\{resource_limit,(memory|disk),node\(\)\},\[\]\}\)$`), forceAlarm(true)},
@@ -53,12 +53,13 @@ func quoted(atom string) string {
 func forceAlarm(on bool) func(c *call, node string, match []string) (string, error) {
 	return func(c *call, node string, match []string) (string, error) {
 		flag := map[string]string{"memory": "mem_alarm", "disk": "disk_free_alarm"}[match[1]]
-		if err := c.do("PUT", api.Path("nodes", node, "limits"), map[string]bool{match[1] + "_alarm": on}); err != nil {
+		limits := map[string]ops.NodeLimits{"memory": {MemoryAlarm: &on}, "disk": {DiskAlarm: &on}}[match[1]]
+		if err := c.do(ops.PutNodeLimits.With(limits, node)); err != nil {
 			return "", err
 		}
 		return "ok", c.until(func() (bool, error) {
 			var n object
-			err := c.get(api.Path("nodes", node), &n)
+			err := c.get(ops.GetNode.At(node), &n)
 			raised, _ := n.at(flag).(bool)
 			return raised || !on, err
 		})

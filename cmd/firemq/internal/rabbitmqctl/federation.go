@@ -3,7 +3,7 @@ package rabbitmqctl
 import (
 	"slices"
 
-	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 var federationList = list{
@@ -11,11 +11,11 @@ var federationList = list{
 		"id", "vhost", "type", "exchange", "queue", "upstream", "upstream_exchange", "upstream_queue", "consumer_tag",
 		"uri", "status", "error", "local_connection", "last_changed",
 	},
-	path: func(c *call) string {
+	from: func(c *call) ops.Call {
 		if c.has("only-down") {
-			return api.Path("federation-links", "state", "down")
+			return ops.ListFailedFederationLinks.At()
 		}
-		return api.Path("federation-links")
+		return ops.ListFederationLinks.At()
 	},
 	first: func(c *call) string {
 		if c.has("only-down") {
@@ -44,6 +44,6 @@ func restartFederationLink(c *call) error {
 	if i < 0 {
 		return notFound
 	}
-	err = c.do("DELETE", api.Path("federation-links", "vhost", links[i].text("vhost"), id, links[i].text("node"), "restart"), nil)
+	err = c.do(ops.RestartFederationLink.At(links[i].text("vhost"), id, links[i].text("node")))
 	return otherwise(err, notFound)
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 // object is one object of a list of the API.
@@ -31,10 +31,10 @@ func (o object) text(path string) string {
 type list struct {
 	columns  []string // in the order of the help; those that may be asked for
 	defaults []string // nil: all
-	// path is where the API has it, and first what is announced, with the vhost in it.
-	path  func(c *call) string
+	// from is the request, and first what is announced, with the vhost in it.
+	from  func(c *call) ops.Call
 	first func(c *call) string
-	load  func(c *call) ([]object, error) // replaces path for a list that is computed
+	load  func(c *call) ([]object, error) // replaces from for a list that is computed
 	// value gives the columns that the API has under another name or in another form; ok is false for the others.
 	value func(o object, column string) (v any, ok bool)
 	keep  func(c *call, o object) bool // nil: every object
@@ -107,7 +107,7 @@ func (l *list) objects(c *call) (all []object, err error) {
 	if l.load != nil {
 		return l.load(c)
 	}
-	err = c.get(l.path(c), &all)
+	err = c.get(l.from(c), &all)
 	return all, err
 }
 
@@ -138,9 +138,9 @@ func pid(connection string, channel any) string {
 	return "<" + s + ">"
 }
 
-// inVHost is the path of a list of the vhost that is asked for.
-func inVHost(kind string) func(c *call) string {
-	return func(c *call) string { return api.Path(kind, c.vhost()) }
+// inVHost requests a list of the vhost that is asked for.
+func inVHost(op ops.Locator) func(c *call) ops.Call {
+	return func(c *call) ops.Call { return op(c.vhost()) }
 }
 
 func saying(format string) func(c *call) string {
@@ -162,7 +162,7 @@ var queueList = list{
 		"synchronised_mirror_pids", "state", "type", "leader", "members", "online", "single_active_consumer_tag",
 	},
 	defaults: []string{"name", "messages"},
-	path:     inVHost("queues"),
+	from:     inVHost(ops.ListVHostQueues.At),
 	first: func(c *call) string {
 		if c.has(reporting) {
 			return fmt.Sprintf("Listing queues for vhost %s ...", c.vhost())
@@ -202,7 +202,7 @@ func queueNodes(o object, field string) (nodes []atom) {
 var unresponsiveList = list{
 	columns:  []string{"name", "durable", "auto_delete", "arguments", "pid"},
 	defaults: []string{"name"},
-	path:     inVHost("queues"),
+	from:     inVHost(ops.ListVHostQueues.At),
 	first:    saying("Listing unresponsive queues for vhost %s ..."),
 	keep:     func(*call, object) bool { return false },
 }
@@ -210,18 +210,18 @@ var unresponsiveList = list{
 var featureFlagList = list{
 	columns:  []string{"name", "state", "stability", "provided_by", "desc", "doc_url", "require_level"},
 	defaults: []string{"name", "state"},
-	path:     func(*call) string { return api.Path("feature-flags") },
+	from:     func(*call) ops.Call { return ops.ListFeatureFlags.At() },
 	first:    saying("Listing feature flags ..."),
 }
 
 var deprecatedList = list{
 	columns:  []string{"name", "deprecation_phase", "provided_by", "desc", "doc_url"},
 	defaults: []string{"name", "deprecation_phase"},
-	path: func(c *call) string {
+	from: func(c *call) ops.Call {
 		if c.has("used") {
-			return api.Path("deprecated-features", "used")
+			return ops.ListUsedDeprecatedFeatures.At()
 		}
-		return api.Path("deprecated-features")
+		return ops.ListDeprecatedFeatures.At()
 	},
 	first: func(c *call) string {
 		if c.has("used") {
@@ -234,14 +234,14 @@ var deprecatedList = list{
 var exchangeList = list{
 	columns:  []string{"name", "type", "durable", "auto_delete", "internal", "arguments", "policy"},
 	defaults: []string{"name", "type"},
-	path:     inVHost("exchanges"),
+	from:     inVHost(ops.ListVHostExchanges.At),
 	first:    saying("Listing exchanges for vhost %s ..."),
 }
 
 var bindingList = list{
 	columns:  []string{"source_name", "source_kind", "destination_name", "destination_kind", "routing_key", "arguments", "vhost"},
 	defaults: []string{"source_name", "source_kind", "destination_name", "destination_kind", "routing_key", "arguments"},
-	path:     inVHost("bindings"),
+	from:     inVHost(ops.ListVHostBindings.At),
 	first:    saying("Listing bindings for vhost %s..."),
 	value: func(o object, column string) (any, bool) {
 		switch column {
@@ -266,7 +266,7 @@ var connectionList = list{
 		"user_provided_name", "node",
 	},
 	defaults: []string{"user", "peer_host", "peer_port", "state"},
-	path:     func(*call) string { return api.Path("connections") },
+	from:     func(*call) ops.Call { return ops.ListConnections.At() },
 	first:    saying("Listing connections ..."),
 	value: func(o object, column string) (any, bool) {
 		switch column {
@@ -290,7 +290,7 @@ var channelList = list{
 		"messages_uncommitted", "acks_uncommitted", "messages_unconfirmed", "prefetch_count", "global_prefetch_count", "state",
 	},
 	defaults: []string{"pid", "user", "consumer_count", "messages_unacknowledged"},
-	path:     func(*call) string { return api.Path("channels") },
+	from:     func(*call) ops.Call { return ops.ListChannels.At() },
 	first:    saying("Listing channels ..."),
 	value: func(o object, column string) (any, bool) {
 		switch column {
@@ -308,7 +308,7 @@ var consumerList = list{
 		"queue_name", "channel_pid", "consumer_tag", "ack_required", "prefetch_count", "active", "arguments", "exclusive", "activity_status",
 	},
 	defaults: []string{"queue_name", "channel_pid", "consumer_tag", "ack_required", "prefetch_count", "active", "arguments"},
-	path:     inVHost("consumers"),
+	from:     inVHost(ops.ListVHostConsumers.At),
 	first:    saying("Listing consumers in vhost %s ..."),
 	value: func(o object, column string) (any, bool) {
 		switch column {
@@ -323,7 +323,7 @@ var consumerList = list{
 
 var userList = list{
 	columns: []string{"user", "tags"},
-	path:    func(*call) string { return api.Path("users") },
+	from:    func(*call) ops.Call { return ops.ListUsers.At() },
 	first:   saying("Listing users ..."),
 	fixed:   true,
 	value: func(o object, column string) (any, bool) {
@@ -345,7 +345,7 @@ var userList = list{
 var vhostList = list{
 	columns:  []string{"name", "tracing", "cluster_state", "description", "tags", "default_queue_type", "protected_from_deletion"},
 	defaults: []string{"name"},
-	path:     func(*call) string { return api.Path("vhosts") },
+	from:     func(*call) ops.Call { return ops.ListVHosts.At() },
 	first:    saying("Listing vhosts ..."),
 	value: func(o object, column string) (any, bool) {
 		switch column {
@@ -366,37 +366,37 @@ var vhostList = list{
 
 var permissionList = list{
 	columns: []string{"user", "configure", "write", "read"},
-	path:    func(c *call) string { return api.Path("vhosts", c.vhost(), "permissions") },
+	from:    func(c *call) ops.Call { return ops.ListVHostPermissions.At(c.vhost()) },
 	first:   saying(`Listing permissions for vhost "%s" ...`),
 	fixed:   true,
 }
 
 var userPermissionList = list{
 	columns: []string{"vhost", "configure", "write", "read"},
-	path:    func(c *call) string { return api.Path("users", c.args[0], "permissions") },
+	from:    func(c *call) ops.Call { return ops.ListUserPermissions.At(c.args[0]) },
 	first:   func(c *call) string { return fmt.Sprintf(`Listing permissions for user "%s" ...`, c.args[0]) },
 	fixed:   true,
 }
 
 var topicPermissionList = list{
 	columns: []string{"user", "exchange", "write", "read"},
-	path:    func(c *call) string { return api.Path("vhosts", c.vhost(), "topic-permissions") },
+	from:    func(c *call) ops.Call { return ops.ListVHostTopicPermissions.At(c.vhost()) },
 	first:   saying(`Listing topic permissions for vhost "%s" ...`),
 	fixed:   true,
 }
 
 var userTopicPermissionList = list{
 	columns: []string{"vhost", "exchange", "write", "read"},
-	path:    func(c *call) string { return api.Path("users", c.args[0], "topic-permissions") },
+	from:    func(c *call) ops.Call { return ops.ListUserTopicPermissions.At(c.args[0]) },
 	first:   func(c *call) string { return fmt.Sprintf(`Listing topic permissions for user "%s" ...`, c.args[0]) },
 	fixed:   true,
 	plain:   true,
 }
 
-func policyList(kind, first string) *list {
+func policyList(op ops.Locator, first string) *list {
 	return &list{
 		columns: []string{"vhost", "name", "pattern", "apply-to", "definition", "priority"},
-		path:    inVHost(kind),
+		from:    inVHost(op),
 		first:   saying(first),
 		fixed:   true,
 		value: func(o object, column string) (any, bool) {
@@ -410,7 +410,7 @@ func policyList(kind, first string) *list {
 
 var globalParameterList = list{
 	columns: []string{"name", "value"},
-	path:    func(*call) string { return api.Path("global-parameters") },
+	from:    func(*call) ops.Call { return ops.ListGlobalParameters.At() },
 	first:   saying("Listing global runtime parameters ..."),
 	fixed:   true,
 	value: func(o object, column string) (any, bool) {
@@ -424,7 +424,7 @@ var globalParameterList = list{
 // parameterList leaves out what has commands of its own.
 var parameterList = list{
 	columns: []string{"component", "name", "value"},
-	path:    func(*call) string { return api.Path("parameters") },
+	from:    func(*call) ops.Call { return ops.ListParameters.At() },
 	first:   saying(`Listing runtime parameters for vhost "%s" ...`),
 	fixed:   true,
 	keep: func(c *call, o object) bool {

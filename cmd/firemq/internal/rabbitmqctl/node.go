@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/firemq/firemq/cmd/firemq/internal/nodefiles"
 	"github.com/firemq/firemq/internal/listeners"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -36,7 +38,7 @@ func (c *call) until(done func() (bool, error)) error {
 // node reads the broker's overview and its node.
 func (c *call) node() (o api.Overview, n object, err error) {
 	if err = c.get(localOverview, &o); err == nil {
-		err = c.get(api.Path("nodes", o.Node), &n)
+		err = c.get(ops.GetNode.At(o.Node), &n)
 	}
 	return o, n, err
 }
@@ -50,7 +52,7 @@ func (c *call) anonymous(err error) bool {
 func (c *call) liveNode() (string, error) {
 	node, err := c.nodeName()
 	if c.anonymous(err) {
-		return cmp.Or(c.options["node"], "firemq"), c.do("GET", "/healthz", nil)
+		return cmp.Or(c.options["node"], "firemq"), c.explain(c.api.Probe(c.ctx, false))
 	}
 	return node, err
 }
@@ -74,10 +76,10 @@ func serverVersion(c *call) error {
 }
 
 // check says whether a health check of the API passes.
-func (c *call) check(name string) (bool, error) {
-	err := c.do("GET", api.Path("health/checks/"+name), nil)
-	if name == "ready-to-serve-clients" && c.anonymous(err) {
-		err = c.do("GET", "/healthz?ready", nil)
+func (c *call) check(op ops.Call) (bool, error) {
+	err := c.do(op)
+	if op.Spec().ID == ops.CheckServing.ID && c.anonymous(err) {
+		err = c.explain(c.api.Probe(c.ctx, true))
 	}
 	if status(err) == 503 {
 		return false, nil
@@ -93,7 +95,7 @@ func running(announcement string, tells bool) func(c *call) error {
 			return err
 		}
 		c.announce(announcement, node)
-		switch ok, err := c.check("ready-to-serve-clients"); {
+		switch ok, err := c.check(ops.CheckServing.At()); {
 		case err != nil:
 			return err
 		case !ok:
@@ -155,7 +157,7 @@ func checkVHosts(c *call) error {
 		return err
 	}
 	c.announce("Checking if all vhosts are running on node %s ...", node)
-	switch ok, err := c.check("virtual-hosts"); {
+	switch ok, err := c.check(ops.CheckVHosts.At()); {
 	case err != nil:
 		return err
 	case !ok:
@@ -275,14 +277,14 @@ func showStatus(c *call) error {
 	}
 	c.announce("Status of node %s ...", o.Node)
 	var vhosts []object
-	if err := c.get(api.Path("vhosts"), &vhosts); err != nil && status(err) != 503 { // 503: no leader
+	if err := c.get(ops.ListVHosts.At(), &vhosts); err != nil && status(err) != 503 { // 503: no leader
 		return err
 	}
 	var memory struct{ Memory map[string]any }
-	if err := c.get(api.Path("nodes", o.Node, "memory"), &memory); err != nil {
+	if err := c.get(ops.GetNodeMemory.At(o.Node), &memory); err != nil {
 		return err
 	}
-	serves, err := c.check("is-in-service")
+	serves, err := c.check(ops.CheckInService.At())
 	if err != nil {
 		return err
 	}
@@ -324,12 +326,12 @@ func nodeHealthCheck(c *call) error {
 		return err
 	}
 	c.announce("Checking health of node %s ...", node)
-	for _, name := range []string{"local-alarms", "virtual-hosts", "ready-to-serve-clients"} {
-		switch ok, err := c.check(name); {
+	for _, op := range []ops.Call{ops.CheckLocalAlarms.At(), ops.CheckVHosts.At(), ops.CheckServing.At()} {
+		switch ok, err := c.check(op); {
 		case err != nil:
 			return err
 		case !ok:
-			return failed(exitUnavailable, "Node %s: the health check %s failed", node, name)
+			return failed(exitUnavailable, "Node %s: the health check %s failed", node, path.Base(op.Path()))
 		}
 	}
 	return c.say("Health check passed")
@@ -339,7 +341,7 @@ func nodeHealthCheck(c *call) error {
 func awaitStartup(c *call) error { return c.until(c.started) }
 
 func (c *call) started() (bool, error) {
-	ok, err := c.check("ready-to-serve-clients")
+	ok, err := c.check(ops.CheckServing.At())
 	if status(err) == 0 { // not there yet
 		err = nil
 	}
@@ -353,7 +355,7 @@ func (c *call) act(announced, action string) error {
 		return err
 	}
 	c.announce(announced, node)
-	return c.do("POST", api.Path("nodes", node, "actions"), map[string]string{"action": action})
+	return c.do(ops.ControlNode.With(ops.NodeAction{Action: action}, node))
 }
 
 func (c *call) suspend(announced string, suspend bool) error {

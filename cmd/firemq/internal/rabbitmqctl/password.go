@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/internal/apiclient"
-	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 const binaryArgument = `\s*list_to_binary\(\s*"((?:\\.|[^\\"])*)"\s*\)\s*`
@@ -52,7 +52,9 @@ func unescapeErlang(text string) string {
 // checkPassword returns an error if the broker has not checked the password, as for a throttled client.
 func (c *call) checkPassword(name, password string) (correct bool, _ error) {
 	c.api.User, c.api.Password = name, password
-	_, _, err := c.api.Do(c.ctx, apiclient.Request{Method: "GET", Path: api.Path("whoami"), Login: true})
+	login := apiclient.NewRequest(ops.GetCurrentUser.At())
+	login.Login = true
+	_, _, err := c.api.Do(c.ctx, login)
 	r, refused := errors.AsType[*apiclient.Refusal](err)
 	switch {
 	case refused && r.WrongPassword():

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/firemq/firemq/internal/ops"
 	builtin "github.com/firemq/firemq/internal/plugins"
 	"github.com/firemq/firemq/mgmt/api"
 )
@@ -25,7 +26,7 @@ func (c *call) runningPlugins(listed []string) (o api.Overview, running []string
 	}
 	running = slices.DeleteFunc(slices.Clone(plugins), func(p string) bool { return !isRunning(p, &o) })
 	var exchanges []object
-	err = c.get(api.Path("exchanges")+"?columns=name", &exchanges)
+	err = c.get(ops.ListExchanges.At().Columns("name"), &exchanges)
 	if err != nil && status(err) != 503 { // 503: no leader
 		return o, nil, err
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+
+	"github.com/firemq/firemq/internal/ops"
 )
 
 // healthProbe matches Docker's sample health check without its spaces. Copies of it rename the atoms
@@ -17,7 +19,7 @@ var healthProbe = regexp.MustCompile(strings.ReplaceAll(
 
 func runHealthProbe(c *call, _ string, match []string) (string, error) {
 	wantBooted, gotBooted, wantAlarms, gotAlarms, result := match[1], match[2], match[3], match[4], match[5]
-	booted, err := c.check("ready-to-serve-clients")
+	booted, err := c.check(ops.CheckServing.At())
 	if err != nil {
 		return "", err
 	}
@@ -39,6 +41,6 @@ func runHealthProbe(c *call, _ string, match []string) (string, error) {
 
 // reachedTargetSize is the legacy startup probe of RabbitMQ's cluster operator.
 func reachedTargetSize(c *call, _ string, _ []string) (string, error) {
-	reached, err := c.check("reached-target-cluster-size")
+	reached, err := c.check(ops.CheckClusterSize.At())
 	return fmt.Sprint(reached), err
 }

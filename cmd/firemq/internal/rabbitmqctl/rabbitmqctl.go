@@ -24,6 +24,7 @@ import (
 	"github.com/firemq/firemq/cmd/firemq/internal/console"
 	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/internal/misspelt"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -342,30 +343,15 @@ func (c *call) say(format string, args ...any) error {
 	return err
 }
 
-// refusal is an answer of the API that is no success.
-type refusal struct {
-	status int
-	reason string
-}
-
-func (r *refusal) Error() string { return r.reason }
-
 // status is the HTTP status of a refusal, 0 of anything else.
-func status(err error) int {
-	if r, ok := errors.AsType[*refusal](err); ok {
-		return r.status
-	}
-	return 0
-}
+func status(err error) int { return apiclient.Status(err) }
 
-// request asks the API as a user.
-func (c *call) request(user, pass, method, path string, body any) ([]byte, error) {
-	r := apiclient.Request{Method: method, Path: path, Body: body}
-	if reason, ok := c.options["reason"]; ok {
-		r.Header = http.Header{"X-Reason": {reason}}
-	}
-	c.api.User, c.api.Password = user, pass
-	p, header, err := c.api.Do(c.ctx, r)
+func (c *call) broker() apiclient.API { return c.request }
+
+// request asks the API as the configured user.
+func (c *call) request(op ops.Call) ([]byte, error) {
+	c.api.User, c.api.Password = c.user, c.pass
+	p, header, err := c.api.Call(c.ctx, op)
 	c.printWarnings(header)
 	return p, c.explain(err)
 }
@@ -386,9 +372,7 @@ func (c *call) explain(err error) error {
 			"Check that the broker is running. Set FIREMQ_DATA to its data directory, or FIREMQ_HTTP_URL to its API.",
 			cmp.Or(c.options["node"], "firemq"), c.api.URL, err)
 	case refused && r.WrongPassword():
-		return &refusal{r.Status, "wrong user or password: set FIREMQ_USER and FIREMQ_PASS, or unset them and run as the owner of FIREMQ_DATA"}
-	case refused:
-		return &refusal{r.Status, r.Error()}
+		r.Text = "wrong user or password: set FIREMQ_USER and FIREMQ_PASS, or unset them and run as the owner of FIREMQ_DATA"
 	}
 	return err
 }
@@ -402,14 +386,11 @@ func (c *call) printWarnings(header http.Header) {
 }
 
 // do asks the API to do something.
-func (c *call) do(method, path string, body any) error {
-	_, err := c.request(c.user, c.pass, method, path, body)
-	return err
-}
+func (c *call) do(op ops.Call) error { return c.broker().Do(op) }
 
 // get reads an object or a list of the API.
-func (c *call) get(path string, v any) error {
-	p, err := c.request(c.user, c.pass, "GET", path, nil)
+func (c *call) get(op ops.Call, v any) error {
+	p, err := c.request(op)
 	if err != nil {
 		return err
 	}

@@ -1,7 +1,7 @@
 package rabbitmqctl
 
 import (
-	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 var shovelList = list{
@@ -9,7 +9,7 @@ var shovelList = list{
 		"name", "vhost", "type", "state", "source", "source_queue", "destination", "destination_queue",
 		"forwarded", "termination_reason", "last_changed", "source_address", "destination_address",
 	},
-	path:  func(*call) string { return api.Path("shovels") },
+	from:  func(*call) ops.Call { return ops.ListShovels.At() },
 	first: func(*call) string { return "Shovel status ..." },
 	fixed: true,
 	keep:  func(c *call, o object) bool { return !c.has("vhost") || o.text("vhost") == c.vhost() },
@@ -24,10 +24,10 @@ var shovelFields = map[string]string{
 	"termination_reason": "reason", "last_changed": "timestamp", "source_address": "src_address", "destination_address": "dest_address",
 }
 
-func changeShovel(verb, suffix string) func(*call) error {
+func changeShovel(verb string, op ops.Locator) func(*call) error {
 	return func(c *call) error {
 		c.announce("%s shovel %s in vhost %s ...", verb, c.args[0], c.vhost())
-		err := c.do("DELETE", api.Path("shovels", "vhost", c.vhost(), c.args[0])+suffix, nil)
+		err := c.do(op(c.vhost(), c.args[0]))
 		return otherwise(err, failed(exitUnavailable, "Shovel %s was not found in vhost %s", c.args[0], c.vhost()))
 	}
 }

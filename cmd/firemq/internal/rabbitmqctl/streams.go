@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 // This file has the commands of rabbitmq-streams and of the other protocol plugins.
@@ -78,7 +78,7 @@ func protocolConnections(protocol string, defaults []string, more ...string) lis
 			"ssl_cipher", "ssl_hash", "peer_cert_subject", "peer_cert_issuer", "peer_cert_validity", "frame_max", "heartbeat",
 			"recv_oct", "recv_cnt", "send_oct", "send_cnt", "send_pend"),
 		defaults: defaults,
-		path:     connectionList.path,
+		from:     connectionList.from,
 		first:    saying("Listing " + protocol + " connections ..."),
 		value:    pluginValue,
 		keep:     func(_ *call, o object) bool { return strings.Contains(o.text("protocol"), protocol) },
@@ -99,7 +99,7 @@ var consumerColumns = []string{
 var streamConsumerList = list{
 	columns:  consumerColumns,
 	defaults: consumerColumns[2:],
-	path:     func(c *call) string { return api.Path("stream", "consumers", c.vhost()) },
+	from:     func(c *call) ops.Call { return ops.ListVHostStreamConsumers.At(c.vhost()) },
 	first:    saying("Listing stream consumers ..."),
 	value:    pluginValue,
 }
@@ -111,7 +111,7 @@ var publisherColumns = []string{
 var streamPublisherList = list{
 	columns:  publisherColumns,
 	defaults: publisherColumns[2:],
-	path:     func(c *call) string { return api.Path("stream", "publishers", c.vhost()) },
+	from:     func(c *call) ops.Call { return ops.ListVHostStreamPublishers.At(c.vhost()) },
 	first:    saying("Listing stream publishers ..."),
 	value:    pluginValue,
 }
@@ -142,7 +142,7 @@ type groupKey struct{ stream, reference string }
 // groups returns the single active consumers of the vhost.
 func (c *call) groups() (map[groupKey][]object, error) {
 	var all []object
-	err := c.get(streamConsumerList.path(c), &all)
+	err := c.get(streamConsumerList.from(c), &all)
 	groups := map[groupKey][]object{}
 	for _, o := range all {
 		if o.text("properties.single-active-consumer") == "true" {
@@ -182,7 +182,7 @@ func (c *call) groupSummaries() (rows []object, err error) {
 		var index any = -1
 		if super := members[0].text("properties.super-stream"); super != "" {
 			var bindings []object
-			if err := c.get(api.Path("bindings", c.vhost(), "e", super, "q", key.stream), &bindings); err != nil {
+			if err := c.get(ops.ListBindingsBetween.At(c.vhost(), super, "q", key.stream), &bindings); err != nil {
 				return nil, err
 			}
 			if len(bindings) > 0 {
@@ -209,7 +209,7 @@ func activateConsumer(c *call) error {
 func noStream() error { return failed(exitUnavailable, "The stream does not exist") }
 
 func (c *call) tracking(stream string) (tracked map[string]map[string]any, err error) {
-	err = c.get(api.Path("stream", c.vhost(), stream, "tracking"), &tracked)
+	err = c.get(ops.GetStreamTracking.At(c.vhost(), stream), &tracked)
 	return tracked, otherwise(err, noStream())
 }
 
@@ -249,7 +249,7 @@ func resetOffset(c *call) error {
 	if tracked["offsets"][key.reference] == nil {
 		return failed(exitUnavailable, "There is no stored offset for this reference")
 	}
-	if err := c.do("PUT", api.Path("stream", c.vhost(), key.stream, "offsets", key.reference), fields{"offset": 0}); err != nil {
+	if err := c.do(ops.PutStreamOffset.With(ops.StreamOffset{Offset: ops.Set[uint64](0)}, c.vhost(), key.stream, key.reference)); err != nil {
 		return err
 	}
 	return c.result("Done", passed)
@@ -257,7 +257,7 @@ func resetOffset(c *call) error {
 
 // stream returns the stream that the first argument names.
 func (c *call) stream() (q object, err error) {
-	err = c.get(api.Path("queues", c.vhost(), c.args[0]), &q)
+	err = c.get(ops.GetQueue.At(c.vhost(), c.args[0]), &q)
 	if status(err) == 404 || err == nil && q.text("type") != "stream" {
 		return nil, noStream()
 	}
@@ -285,17 +285,17 @@ func restartStream(c *call) error {
 		return err
 	}
 	var publishers, consumers []object
-	if err := cmp.Or(c.get(streamPublisherList.path(c), &publishers), c.get(streamConsumerList.path(c), &consumers)); err != nil {
+	if err := cmp.Or(c.get(streamPublisherList.from(c), &publishers), c.get(streamConsumerList.from(c), &consumers)); err != nil {
 		return err
 	}
-	c.options["reason"] = "stream restarted"
+	reason := ops.CloseReason{Reason: "stream restarted"}
 	// Waiting consumers go first, so that they do not take over just before they are closed.
 	waiting := slices.DeleteFunc(slices.Clone(consumers), func(o object) bool { return o["active"] == true })
 	for _, o := range slices.Concat(waiting, consumers, publishers) {
 		if o.text("queue.name") != c.args[0] {
 			continue
 		}
-		if err := c.do("DELETE", api.Path("connections", o.text("connection_details.name")), nil); otherwise(err, nil) != nil {
+		if err := c.do(ops.CloseConnection.With(reason, o.text("connection_details.name"))); otherwise(err, nil) != nil {
 			return err
 		}
 	}
@@ -307,26 +307,26 @@ func addSuperStream(c *call) error {
 	if err != nil {
 		return err
 	}
-	body := fields{"arguments": arguments}
-	for _, name := range []string{"partitions", "binding-keys"} {
-		if c.has(name) {
-			body[name] = c.options[name]
-		}
+	body := ops.SuperStreamDeclaration{Arguments: ops.Arguments(arguments)}
+	if c.has("binding-keys") {
+		body.BindingKeys = new(c.options["binding-keys"])
 	}
-	if len(body) == 1 {
-		body["partitions"] = 3
+	if c.has("partitions") {
+		body.Partitions = ops.SetAs[int](c.options["partitions"])
+	} else if body.BindingKeys == nil {
+		body.Partitions = ops.Set(3)
 	}
 	c.announce("Adding a super stream...")
-	return c.changeSuperStream("PUT", body, "created")
+	return c.changeSuperStream(ops.PutSuperStream.With(body, c.vhost(), c.args[0]), "created")
 }
 
 func deleteSuperStream(c *call) error {
 	c.announce("Deleting a super stream...")
-	return c.changeSuperStream("DELETE", nil, "deleted")
+	return c.changeSuperStream(ops.DeleteSuperStream.At(c.vhost(), c.args[0]), "deleted")
 }
 
-func (c *call) changeSuperStream(method string, body any, done string) error {
-	err := c.do(method, api.Path("stream", "super-streams", c.vhost(), c.args[0]), body)
+func (c *call) changeSuperStream(op ops.Call, done string) error {
+	err := c.do(op)
 	if status(err) == 400 || status(err) == 404 {
 		return failed(exitSoftware, "%s", err)
 	}
