@@ -66,3 +66,19 @@ func TestCtlKeepsUnnamedSettings(t *testing.T) {
 	s.want(0, "set-tags bob administrator")
 	s.want(0, "list users --user bob --pass second", `{"max-channels":7}`)
 }
+
+func TestCtlOperatorPolicies(t *testing.T) {
+	s := newCtlScript(t)
+	const set = `set-operator-policy cap ^q$ {"max-length":1} --priority 4`
+	s.want(0, set+" --dry-run", "2 messages would be lost")
+	s.want(1, set+" --max-lost 1")
+	s.wantReady("q", 3)
+	s.want(0, set+" --max-lost 2", "operator policy cap set")
+	s.wantReady("q", 1)
+	s.want(1, "delete-policy cap", "policy cap not found")
+	s.want(0, "clear-operator-policy cap --dry-run", "nothing was changed")
+	s.want(0, "list operator-policies", `{"max-length":1}`, " 4 ")
+	s.want(0, "clear-operator-policy cap", "operator policy cap cleared")
+	s.want(1, "clear-operator-policy cap", "operator policy cap not found in vhost /: see firemq ctl list operator-policies")
+	s.want(1, "clear-operator-policy cap --vhost v", "vhost v not found")
+}

@@ -132,7 +132,7 @@ const completeTimeout = time.Second
 var completedFrom = map[string]string{
 	"QUEUE": "queues", "EXCHANGE": "exchanges", "USER": "users", "VHOST": "vhosts", "SHOVEL": "shovels",
 	"UPSTREAM": "upstreams", "UPSTREAM-SET": "upstream-sets", "SUPER-STREAM": "super-streams",
-	"GROUP": "kafka-groups", "POLICY": "policies",
+	"GROUP": "kafka-groups", "POLICY": "policies", "OPERATOR-POLICY": "operator-policies",
 }
 
 // complete completes arguments in a shell: the names of what the broker has where the use says so.
@@ -356,6 +356,8 @@ func notFound(r *apiclient.Refusal, call ops.Call) string {
 	switch {
 	case r.Code == ops.PathNotFound:
 		return "this broker does not support the operation: check --url, or upgrade the broker"
+	case r.Code == ops.PolicyNotFound && call.Spec().ID == ops.DeleteOperatorPolicy.ID:
+		kind.noun, kind.list = "operator policy", "operator-policies"
 	case r.Code == ops.ParameterNotFound && linkNouns[component] != "":
 		kind.noun, kind.variable, kind.list = linkNouns[component], "name", linkNouns[component]+"s"
 	}

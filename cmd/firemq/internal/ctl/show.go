@@ -153,6 +153,8 @@ func largestFirst(field string) ops.SortQuery {
 	return ops.SortQuery{Sort: field, SortReverse: ops.Set(true)}
 }
 
+var policyColumns = []column{{"NAME", "name", always}, {"PATTERN", "pattern", always}, {"APPLIES TO", "apply-to", always}, {"PRIORITY", "priority", always}, {"DEFINITION", "definition", always}}
+
 var lists = map[string]listing{
 	"queues": {ops.ListQueues.At, ops.ListVHostQueues.At, []column{{"NAME", "name", always}, {"TYPE", "type", always}, {"DURABLE", "durable", always}, {"READY", "messages_ready", always},
 		{"UNACKED", "messages_unacknowledged", always}, {"DELAYED", "messages_delayed", always}, retryingColumn, retainedColumn, {"CONSUMERS", "consumers", always}, pausedColumn,
@@ -188,9 +190,10 @@ var lists = map[string]listing{
 			{"ACK-MODE", "value.ack-mode", always}, {"MAX-HOPS", "value.max-hops", always}}},
 	"users":       {ops.ListUsers.At, nil, []column{{"NAME", "name", always}, {"TAGS", "tags", always}, {"LIMITS", "limits", always}}},
 	"vhosts":      {ops.ListVHosts.At, nil, []column{{"NAME", "name", always}, {"DESCRIPTION", "description", always}, {"MESSAGES", "messages", always}, {"QUEUE TYPE", "default_queue_type", always}}},
-	"policies":    {ops.ListPolicies.At, ops.ListVHostPolicies.At, []column{{"NAME", "name", always}, {"PATTERN", "pattern", always}, {"APPLIES TO", "apply-to", always}, {"PRIORITY", "priority", always}, {"DEFINITION", "definition", always}}},
+	"policies":    {ops.ListPolicies.At, ops.ListVHostPolicies.At, policyColumns},
 	"permissions": {ops.ListPermissions.At, nil, []column{{"USER", "user", always}, {"VHOST", "vhost", always}, {"CONFIGURE", "configure", always}, {"WRITE", "write", always}, {"READ", "read", always}}},
 
+	"operator-policies": {ops.ListOperatorPolicies.At, ops.ListVHostOperatorPolicies.At, policyColumns},
 	"topic-permissions": {ops.ListTopicPermissions.At, nil, []column{{"USER", "user", always}, {"VHOST", "vhost", always}, {"EXCHANGE", "exchange", always}, {"WRITE", "write", always}, {"READ", "read", always}}},
 	"user-limits":       {ops.ListUserLimits.At, nil, []column{{"USER", "user", always}, {"MAX-CONNECTIONS", "value.max-connections", always}, {"MAX-CHANNELS", "value.max-channels", always}}},
 	"vhost-limits":      {ops.ListVHostLimits.At, nil, []column{{"VHOST", "vhost", always}, {"MAX-CONNECTIONS", "value.max-connections", always}, {"MAX-QUEUES", "value.max-queues", always}}},
@@ -202,7 +205,7 @@ var lists = map[string]listing{
 var listNames = []string{"queues", "exchanges", "bindings", "connections", "channels", "consumers", "users", "vhosts", "policies", "permissions", "shovels",
 	"federation-links", "upstreams", "upstream-sets",
 	"streams", "stream-consumers", "stream-publishers", "super-streams", "kafka-groups", "kafka-transactions", "kafka-acls",
-	"topic-permissions", "user-limits", "vhost-limits", "mqtt-sessions"}
+	"topic-permissions", "user-limits", "vhost-limits", "mqtt-sessions", "operator-policies"}
 
 func (x *ctl) showVerbs() []*cobra.Command {
 	var allVHosts bool

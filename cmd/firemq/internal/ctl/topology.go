@@ -158,22 +158,31 @@ func sameJSON(a, b map[string]any) bool {
 }
 
 func (x *ctl) policyVerbs() []*cobra.Command {
+	set := x.setPolicyVerb("set-policy", "Set a policy", "policy", &ops.PutPolicy)
+	remove := x.verb("delete-policy POLICY", "Delete a policy", func(a []string) error {
+		return x.destroy(ops.DeletePolicy.At(x.vhost, a[0]), "policy %s deleted", printable(a[0]))
+	})
+	setOperator := x.setPolicyVerb("set-operator-policy", "Set queue limits that users cannot raise", "operator policy", &ops.PutOperatorPolicy)
+	clearOperator := x.verb("clear-operator-policy OPERATOR-POLICY", "Delete an operator policy", func(a []string) error {
+		return x.destroy(ops.DeleteOperatorPolicy.At(x.vhost, a[0]), "operator policy %s cleared", printable(a[0]))
+	})
+	return []*cobra.Command{x.destructive(set), x.destructive(remove), x.destructive(setOperator), x.destructive(clearOperator)}
+}
+
+func (x *ctl) setPolicyVerb(name, short, noun string, put *ops.Op[ops.PolicyChange, ops.None]) *cobra.Command {
 	var priority int
 	var applyTo, semantics string
-	set := x.verb("set-policy NAME PATTERN DEFINITION", "Set a policy; DEFINITION is a JSON object", func(a []string) error {
+	set := x.verb(name+" NAME PATTERN DEFINITION", short+"; DEFINITION is a JSON object", func(a []string) error {
 		var def map[string]any
 		if err := api.Decode([]byte(a[2]), &def); err != nil || def == nil {
 			return usagef("the definition %s is not a JSON object", a[2])
 		}
 		body := ops.PolicyChange{Pattern: a[1], Definition: def, Priority: priority, ApplyTo: applyTo, Semantics: semantics}
-		return x.destroy(ops.PutPolicy.With(body, x.vhost, a[0]), "policy %s set", printable(a[0]))
+		return x.destroy(put.With(body, x.vhost, a[0]), "%s %s set", noun, printable(a[0]))
 	})
 	set.Flags().IntVar(&priority, "priority", 0, "if several policies match, the highest priority applies")
 	set.Flags().StringVar(&applyTo, "apply-to", "all", "objects that the policy applies to: all, queues or exchanges")
 	set.Flags().StringVar(&semantics, "semantics", "",
 		"rules by which the policy matches queues: rabbitmq or firemq (default: those of the policy that it replaces)")
-	remove := x.verb("delete-policy POLICY", "Delete a policy", func(a []string) error {
-		return x.destroy(ops.DeletePolicy.At(x.vhost, a[0]), "policy %s deleted", printable(a[0]))
-	})
-	return []*cobra.Command{x.destructive(set), x.destructive(remove)}
+	return set
 }
