@@ -79,7 +79,8 @@ func TestRestoreOutlastsItsStore(t *testing.T) {
 		}
 	}
 	b.API.Call(t, "POST", "/api/bucket/sync?timeout=600", nil) // the default is too short for gigabytes
-	b.Stop(t) // after a crash, the take-over would wait for a response
+	// After a crash, the take-over would wait for a response.
+	b.Stop(t)
 	undisturbed := restore(t, store)
 
 	s := &unreliableStore{Server: server, kill: make(chan struct{}), killed: make(chan struct{})}
