@@ -31,12 +31,12 @@ type input[In any] struct{ r *request }
 
 func (i input[In]) decode() (*In, error) {
 	in := new(In)
-	return in, ops.Decode(in, source{i.r}, i.r.op.Strict)
+	return in, ops.Decode(in, source(i), i.r.op.Strict)
 }
 
 // object only parses the JSON. It serves the objects that share their parser with imports, and
 // checks that must come between the syntax and the fields.
-func (i input[In]) object() (body, error) { return source{i.r}.Object() }
+func (i input[In]) object() (body, error) { return source(i).Object() }
 
 // unmarshal reads a request of "firemq migrate", which needs none of RabbitMQ's conversions.
 func (i input[In]) unmarshal() (in In, err error) {

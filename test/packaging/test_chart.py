@@ -166,7 +166,8 @@ def test_only_the_broker_and_the_restore_get_the_role() -> None:
         [container] = pod["containers"]
         assert pod["serviceAccountName"] == account["name"]
         assert {"name": "FIREMQ_BUCKET_CREDENTIALS", "value": "role"} in container["env"]
-    assert container["args"][-3:] == ["--discard-offloaded", "--at=2027-01-05T09:30:00Z", "--writer=0a1b2c3d"]
+    flags = ["--discard-offloaded", "--at=2027-01-05T09:30:00Z", "--writer=0a1b2c3d"]
+    assert container["args"][-3:] == flags
 
 
 def test_values_of_a_chart_without_buckets_can_be_reused() -> None:
