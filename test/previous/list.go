@@ -24,6 +24,7 @@ type Entry struct {
 	Title    string
 	In       []string       // "programs", "scripts" or PACKAGE.TEST, separated by spaces
 	Settings []string       // variables that restore the old behaviour; the key can be repeated
+	Endless  string         // why a test never ends without the setting; it then runs only with it
 	Corrects string         // the wrong result of the previous release
 	Match    *regexp.Regexp // for the text of a difference, or the output of a failed test
 }
@@ -54,7 +55,7 @@ func parseList(text string) (entries list, err error) {
 	}
 	for _, e := range entries {
 		restores := e.Settings != nil && e.Corrects == "" && e.Match == nil
-		corrects := e.Settings == nil && e.Corrects != "" && e.Match != nil
+		corrects := e.Settings == nil && e.Endless == "" && e.Corrects != "" && e.Match != nil
 		if e.In == nil || !restores && !corrects {
 			return nil, fmt.Errorf(`entry %q needs "in", and either "setting" or both "corrects" and "match"`, e.Title)
 		}
@@ -77,6 +78,8 @@ func (e *Entry) set(line string) (err error) {
 			return fmt.Errorf("invalid setting %q; use FIREMQ_NAME=value without quotes", value)
 		}
 		e.Settings = append(e.Settings, value)
+	case key == "endless" && e.Endless == "":
+		e.Endless = value
 	case key == "corrects" && e.Corrects == "":
 		e.Corrects = value
 	case key == "match" && e.Match == nil:
@@ -123,6 +126,9 @@ func (l list) check(run trial, findStale bool, report func(*Difference)) (stale 
 		return nil
 	}
 	for _, e := range l {
+		if e.Endless != "" {
+			continue
+		}
 		if e.Settings != nil {
 			for seed, d := range run(l.settings(e)) {
 				if d.Text != seen[seed] {

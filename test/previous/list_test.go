@@ -38,6 +38,7 @@ func TestListErrors(t *testing.T) {
 		"== a\nin: scripts\nmatch: x":      "needs",
 		"== a\nin: scripts\ncorrects: x":   "needs",
 		restored + "corrects: x\nmatch: x": "needs",
+		corrected + "endless: x":           "needs",
 		corrected + "match: x":             "duplicate key",
 	} {
 		if _, err := parseList(text); err == nil || !strings.Contains(err.Error(), want) {
@@ -59,6 +60,7 @@ func TestListCheck(t *testing.T) {
 		{"complete list", "", "", ""},
 		{"other place", "programs", "scripts", "count, order"},
 		{"setting without effect", "=old", "=new", "order, stale a"},
+		{"endless tests must pass too", "=old", "=new\nendless: x", "order"},
 		{"correction without match", "^count", "size", "count, stale b"},
 		{"needless setting", "# comment", "== c\nin: programs\nsetting: FIREMQ_C=1", "stale c"},
 	} {
