@@ -125,18 +125,18 @@ func loseMessage(t *testing.T, c brokertest.Cluster) {
 	ch := channel(t, dial(t, leader.AMQPURL))
 	declare(t, ch, "healthy", "quorum")
 	store(t, ch, "healthy", body, "intact")
-	var view struct {
-		Nodes []struct {
-			Log struct {
-				Applied uint64 `json:"applied_index"`
-			}
+	// The indexes in the API can trail a confirm, but a majority has the entry on its disks.
+	var last uint64
+	for _, node := range c {
+		state := brokertest.ReadRaftState(t, node.Options.Data)
+		last = max(last, state.Index)
+		for _, entry := range state.Entries(t) {
+			last = max(last, entry.Index)
 		}
 	}
-	leader.API.Get(t, "/api/cluster", &view)
-	applied := view.Nodes[slices.Index(c, leader)].Log.Applied
 	for _, node := range c {
 		must.Within(t, limit, "the Raft log would not restore the message", func() bool {
-			return brokertest.ReadRaftState(t, node.Options.Data).Index >= applied
+			return brokertest.ReadRaftState(t, node.Options.Data).Index >= last
 		})
 	}
 	for _, node := range c {
