@@ -8,6 +8,7 @@ import (
 
 	"github.com/firemq/firemq/broker/internal/headers"
 	"github.com/firemq/firemq/broker/internal/store"
+	"github.com/firemq/firemq/broker/internal/trash"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
@@ -140,21 +141,25 @@ func (t *turn) finishDeadLetter(d *deadItem, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.limbo--
-	purged := e.Death != 0 && q.retryPurged
+	var purged *trash.Label
 	if e.Death != 0 {
+		purged = q.retryPurged
 		q.retrying--
-		q.retryPurged = purged && q.retrying > 0
+		if q.retrying == 0 {
+			q.retryPurged = nil
+		}
 	}
 	switch {
 	case err == nil:
 		if e.Death != 0 && q.retrying == 0 {
 			q.scheduleDeadLetterRetry(t.mono) // the target accepts messages again
 		}
-		q.remove(t, e, Removal(d.Reason))
+		label := d.label()
+		q.removeAs(t, e, Removal(d.Reason), &label)
 	case q.deleted:
 		q.remove(t, e, RemovedQueueDeleted)
-	case purged:
-		q.remove(t, e, RemovedPurged)
+	case purged != nil:
+		q.removeAs(t, e, RemovedPurged, purged)
 	case !q.removeIfCorrupt(t, e, err):
 		q.retainDeadLetter(t, &d.Dead, err)
 	}
@@ -286,6 +291,7 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 		span = t.tracing().BeginDeadLetter(d.Entry.Msg, from, reasons[d.Reason], t.now)
 	}
 	b.enqueue(t, []publish{pub})
+	d.forwarded = t.accepted(kept)
 	if b.opt.Tracer != nil {
 		t.tracing().EndDeadLetter(span, exchange, route.key)
 	}
@@ -300,6 +306,14 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 		err = errors.New("the target queue was deleted")
 	}
 	return err
+}
+
+// accepted reports whether any queue has taken the single message of the last enqueue. No lock is held.
+func (t *turn) accepted(queues []*Queue) bool {
+	return t.counts[0] > 0 || slices.ContainsFunc(queues, func(q *Queue) bool {
+		refused := slices.ContainsFunc(t.rejections, func(r rejection) bool { return r.q == q })
+		return !refused && !q.abandoned() && !q.isDeleted()
+	})
 }
 
 // decoded is a message whose properties are, as route.Message.

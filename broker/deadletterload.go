@@ -111,7 +111,7 @@ func (q *Queue) nextUnread(t *turn) (d deadItem, found bool, err error) {
 	if fetching {
 		return d, false, nil
 	}
-	d = deadItem{q, u.waiting[0]}
+	d = deadItem{q: q, Dead: u.waiting[0]}
 	u.waiting[0] = queue.Dead{}
 	u.waiting = u.waiting[1:]
 	return d, true, err

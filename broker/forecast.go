@@ -36,7 +36,7 @@ func (q forecastSource) UnlockState() { q.mu.Unlock() }
 func (q forecastSource) MessageAt(p queue.Place) *message.Message { return q.browser().MessageAt(p) }
 
 func (q forecastSource) RouteDeadLetter(m *message.Message, reason queue.Reason, s *effective, now int64, keys dedup.Trial) (forecast.Route, error) {
-	d := deadItem{q.Queue, queue.Dead{Entry: queue.Entry{Msg: m}, Reason: reason}}
+	d := deadItem{q: q.Queue, Dead: queue.Dead{Entry: queue.Entry{Msg: m}, Reason: reason}}
 	route, err := routeDeadLetter(&d, &s.Settings, now, keys)
 	letter := func() *message.Message { return route.deadLetterOf(q.b, m) }
 	return forecast.Route{Targets: forecastSources(route.queues), Letter: letter}, err

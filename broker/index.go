@@ -30,7 +30,8 @@ func (x storeIndex) Locate(all []*store.Moves, relocate bool, whileLocked func()
 	x.b.topo.RUnlock()
 	inLockedGroups(queues, whileLocked != nil, func(first int, group []*Queue) {
 		for i, q := range group {
-			if q.role == roleState && !q.deleted {
+			moves[first+i].Trashed = q.trash.bin.Find(q.id, moves[first+i].Moves, relocate)
+			if q.role == roleState && !q.gone() {
 				q.records.Find(moves[first+i].Moves, relocate)
 			}
 			if q.sm.Find(moves[first+i].Moves, relocate); q.quorum {
@@ -66,16 +67,23 @@ func (x storeIndex) Capture(newState func(id uint64) *store.QueueState) error {
 				for _, d := range q.unreadDead() {
 					states[q].AddUnacked(d.Entry)
 				}
+				for _, o := range q.orphans {
+					if o.label.Reason != notKept { // its mark follows
+						states[q].AddUnacked(o.Entry)
+					}
+				}
 				switch {
-				case q.deleted:
-				case q.limbo > len(q.unreadDead()) || found[i] != q.sm.Unacked():
+				case q.gone():
+				case q.trash.sweeps > 0 || q.limbo > len(q.unreadDead()) || found[i] != q.sm.Unacked():
 					states[q].Reset()
 					busy = append(busy, q)
 				case q.quorum:
 					states[q].AddQueued(&q.sm, &q.mark.Mark)
+					states[q].AddTrash(q.trash.bin)
 				default:
 					q.records.Each(func(e *queue.Entry) { states[q].AddUnacked(*e) })
 					states[q].AddQueued(&q.sm, nil)
+					states[q].AddTrash(q.trash.bin)
 				}
 			}
 		})
@@ -221,7 +229,7 @@ func held(queues []*Queue, f func(i int, s *slot)) []int {
 	channels := make(map[*Channel][]int) // with the queues that they do not consume
 	var sieve sieve                      // most slots are of other queues
 	for i, q := range queues {
-		if q.deleted || q.sm.Unacked() == 0 {
+		if q.gone() || q.sm.Unacked() == 0 {
 			clear(q.strays)
 			continue
 		}

@@ -161,7 +161,7 @@ func (q *Queue) mayRetainSuspect(e *queue.Entry, now int64) bool {
 // displaceSuspects gives a last attempt to the suspects whose space new messages have taken. The retry
 // timer finds those that lose it in other ways. q.mu must be held, and apply must follow.
 func (q *Queue) displaceSuspects(t *turn) {
-	if q.sm.HasSuspects() && !q.retryPurged {
+	if q.sm.HasSuspects() && q.retryPurged == nil {
 		q.retrying += q.sm.RetryDisplaced(&t.fx)
 	}
 }

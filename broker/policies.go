@@ -44,6 +44,9 @@ func (q *Queue) Ignored() []string {
 	if q.IsStream() {
 		return append(ignored, q.stream.Ignored()...)
 	}
+	if s.KeepAcknowledged > 0 && !q.b.trash.enabled() { // an import must not stop a start
+		ignored = append(ignored, "keep-acknowledged (the trash is off)")
+	}
 	return ignored
 }
 
@@ -119,6 +122,13 @@ func (q *Queue) reconfigure(t *turn, e *effective) {
 	if old.ConsumerTimeout != e.ConsumerTimeout {
 		q.b.timeouts.note(e.ConsumerTimeout)
 		q.b.timeouts.changed.Store(true)
+	}
+	q.keepsAcks = e.KeepAcknowledged > 0
+	if old.KeepAcknowledged != e.KeepAcknowledged {
+		q.b.trash.expectExpiry(t.now)
+	}
+	if changed || old.DeadLetterExchange != nil && e.DeadLetterExchange == nil {
+		q.protect()
 	}
 	q.rewindow(e.Dedup, t.now)
 	if q.IsStream() {

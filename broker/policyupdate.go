@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -42,6 +43,9 @@ func (u *PolicyUpdate) Put(d PolicyDef) *Error {
 		// A stored policy can still be edited after the bucket has been removed.
 		stored := u.b.Policy(d.VHost, d.Name, d.Operator).SetsOffloading()
 		err = cmp.Or(policy.CheckOffloading(nil, d.Definition, stored || u.b.HasBucket()), err)
+	}
+	if _, keeps := d.Definition.Get("keep-acknowledged"); keeps && !u.Imported && !u.b.trash.enabled() {
+		err = errors.New("keep-acknowledged needs the trash; start the broker with --trash-keep")
 	}
 	if federates(d.Policy) { // this error precedes the others
 		err = cmp.Or(u.b.requireFormat(dataformat.Federation), err)

@@ -303,6 +303,8 @@ func (r *recovery) Key(a *message.Attributes, props []byte, by string) (dedup.Ke
 
 // install fills a queue with its recovered messages and sets its timers.
 func (r *recovery) install(q *recovered) {
+	r.b.trash.account.Recovered(r.replay.LastTrashID)
+	q.backlog.Trashed, q.backlog.Deleted = q.recoverTrashed, q.trash.deletion != nil && q.role != roleState
 	lost, mark := r.replay.Restore(q.backlog)
 	if lost > 0 {
 		stats.CountRemoved(&r.b.counters, RemovedCorrupt, uint64(lost))

@@ -10,8 +10,10 @@ import (
 // before it changes anything. A preview is thus the action itself, stopped at that point. A nil Review
 // approves every action.
 type Review struct {
-	DryRun  bool // stop the action
-	MaxLost *int // stop the action if it loses more messages; nil for no limit
+	DryRun    bool   // stop the action
+	MaxLost   *int   // stop the action if it loses more messages; nil for no limit
+	Permanent bool   // a purge or a deletion bypasses the trash
+	By        string // the user, if the action has no connection
 
 	inventory.Report
 	// At most one is true. An action that fails its own checks sets neither.
@@ -20,6 +22,7 @@ type Review struct {
 	Predicted bool
 
 	update *PolicyUpdate // the action, if it changes policies
+	undo   TrashUndo     // see Trash.Undo
 }
 
 // Attach subjects the next purge, deletion or transfer of a connection to the review.
@@ -56,7 +59,7 @@ func (r *Review) Exceeded() bool { return r.MaxLost != nil && r.Lost > *r.MaxLos
 func (r *Review) canStop() bool { return r != nil && (r.DryRun || r.MaxLost != nil) }
 
 // approvePurge requires q.mu, so that no message arrives between the count and the purge.
-func (r *Review) approvePurge(q *Queue) *Error {
+func (r *Review) approvePurge(q *Queue, trashID uint64) *Error {
 	if r == nil {
 		return nil
 	}
@@ -64,6 +67,9 @@ func (r *Review) approvePurge(q *Queue) *Error {
 	e := Effect{Object: all.Object, Lost: all.Messages.Waiting()}
 	if n := all.Messages[inventory.Unacked]; n > 0 {
 		e.Note("It keeps %s that consumers have not acknowledged.", inventory.Messages(n))
+	}
+	if e.Lost.Total() > 0 {
+		r.noteMessageUndo(q, trashID)
 	}
 	return r.Approve(e)
 }

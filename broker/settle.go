@@ -283,9 +283,12 @@ func (ch *Channel) conclude(t *turn, s *slot, verb Verb, requeue bool) {
 	if q.quorum {
 		q.mark.Log.Cancel(s.Entry.Seq)
 	}
+	if verb == verbClose { // the returned messages can exceed a length limit
+		q.protect()
+	}
 	switch {
 	case q.deleted:
-		q.remove(t, &s.Entry, RemovedQueueDeleted)
+		q.concludeDeleted(t, s, verb)
 	case verb == VerbAck:
 		q.stats.Ack++
 		t.changes.Acked = true

@@ -402,6 +402,7 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 	}
 	s := t.settings.resolve(v, q)
 	q.settings.Store(s)
+	q.keepsAcks = s.KeepAcknowledged > 0
 	b.timeouts.note(s.ConsumerTimeout)
 	if len(s.Definition) == 0 {
 		q.own = &s.Settings // identical, so keep one copy

@@ -12,7 +12,7 @@ import (
 // action. A message without its approval meets the limits in admit, under the destination's lock.
 
 func (x *transfer) guardsLosses() bool {
-	return !x.AllowDrops && x.c.b.opt.TransferGuard != GuardLimits
+	return !x.AllowDrops && x.trash == nil && x.c.b.opt.TransferGuard != GuardLimits
 }
 
 func (x *transfer) newForecast() *forecast.Forecast {

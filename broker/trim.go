@@ -51,6 +51,7 @@ func (q *Queue) shrinks(s *effective) bool {
 // noteExcess remembers a destination that has yet to drop messages for those that the transfer has just
 // added. bytes and trimmed are the queue's values before that. q.mu must be held.
 func (x *transfer) noteExcess(q *Queue, bytes int64, trimmed int) {
+	q.protect()
 	_, known := x.overfull[q]
 	switch {
 	case known:

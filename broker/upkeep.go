@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker/internal/store"
+	"github.com/firemq/firemq/broker/internal/trash"
 	"github.com/firemq/firemq/broker/queue"
 )
 
@@ -35,7 +36,20 @@ type sweep struct {
 	q       *Queue
 	backlog queue.Backlog
 	why     Removal
+	label   trash.Label
 	last    store.Position // of the settle records so far
+}
+
+// newSweep must be followed by upkeep.sweep. q.mu must be held.
+func (q *Queue) newSweep(backlog queue.Backlog, why Removal, label trash.Label) sweep {
+	if backlog.Len() == 0 {
+		label = trash.Label{}
+	}
+	if label.Reason != notKept {
+		q.trash.sweeps++
+		q.openBin() // a restore finds the queue, and waits for the sweep
+	}
+	return sweep{q: q, backlog: backlog, why: why, label: label}
 }
 
 // ring is what is left of a settleAll. It belongs to upkeep.
@@ -64,6 +78,7 @@ func (u *upkeep) start() {
 	u.running.Go(u.lookOut)
 	u.running.Go(func() { u.b.pager.run(u.quit) })
 	u.running.Go(func() { u.b.disk.Run(u.quit) })
+	u.running.Go(func() { u.b.trash.run(u.quit) })
 }
 
 // stop ends the goroutines when no backlog is left and waits for them: what was purged does not come
@@ -226,7 +241,11 @@ func (s *sweep) step(t *turn) {
 		q.mu.Lock()
 		for i := range left {
 			// Those whose record is not appended yet are let go after it was committed (see Queue.await).
-			q.remove(t, &left[i], s.why)
+			q.removeAs(t, &left[i], s.why, &s.label)
+		}
+		if backlog.Len() == 0 && s.label.Reason != notKept {
+			q.trash.sweeps--
+			q.closeEmptyBin()
 		}
 		q.mu.Unlock()
 	}

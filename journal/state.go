@@ -21,3 +21,8 @@ func (j *Journal) AppendState(body []byte) Position {
 	putHead(rec, j.start, kindState, 0)
 	return pos
 }
+
+// State adds a state record to the batch; see Journal.AppendState.
+func (b *Batch) State(body []byte) {
+	copy(b.add(kindState, 0, recordHead+len(body))[recordHead:], body)
+}

@@ -125,6 +125,12 @@ func (a *alarms) setPeerMargin(margin int64) {
 	a.peerMargin = margin
 }
 
+func (a *alarms) marginOfPeers() int64 {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.peerMargin
+}
+
 func (a *alarms) poke() {
 	select {
 	case a.wake <- struct{}{}:

@@ -61,6 +61,7 @@ func (s *Server) openInstance(dir *datadir.Dir, o broker.Options) (*instance, er
 	} else {
 		dir.Bucket = s.bucket.coldReads(s.part("bucket"))
 		o.OnCorrupt = in.saver.foundCorrupt
+		s.configureTrash(dir, &o)
 	}
 	b, rec, err := open(o)
 	if err != nil {

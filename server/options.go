@@ -61,6 +61,7 @@ type Options struct {
 	NoSync    bool   // confirm after the write to the OS, without waiting for the disk
 	// Bucket configures continuous backup to object storage.
 	Bucket BucketOptions
+	Trash  TrashOptions
 	// Import is a file or directory of definitions that the start loads before it listens; "": none. If anything in it is
 	// wrong the start fails and nothing is changed.
 	Import string

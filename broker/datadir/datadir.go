@@ -49,6 +49,7 @@ type Dir struct {
 	Decoded *Decoded
 	// Bucket has the offloaded stream segments. Its type is internal to FireMQ, like that of Tier.
 	Bucket offload.Options
+	Trash  TrashMode
 
 	// Set by Open.
 	Tier    *offload.Tier
@@ -63,8 +64,9 @@ type Dir struct {
 
 	saves atomic.Uint64 // calls of Save
 
-	upgrading sync.Mutex        // held by raiseFormat
-	marker    dataformat.Marker // in node.json; guarded by upgrading
+	upgrading  sync.Mutex        // held by raiseFormat
+	marker     dataformat.Marker // in node.json; guarded by upgrading
+	wantsTrash bool              // set by Open
 
 	mu         sync.Mutex
 	unrecorded []Loss // losses that could not be written; guarded by mu
@@ -129,6 +131,7 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 	if err := d.configure(&o, src, marker); err != nil {
 		return nil, broker.Recovery{}, err
 	}
+	o.Trash.Enabled = d.trashSwitch(marker.Format == 0 && src.absent, log)
 	o.RewoundAt, err = d.readTime(backup.RewoundFile)
 	if err != nil {
 		log.Error("cannot read the time of the restore, so streams may reuse offsets; write the current Unix time in ms to the file and restart",
@@ -170,6 +173,11 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 	d.recordLosses(rec.Damaged, identity, log)
 	if err := markRecoveredACLs(b, marker.Format); err != nil {
 		log.Error("cannot raise the data format; an earlier release would ignore the Kafka ACLs", "error", err)
+	}
+	if marker.Format < dataformat.Trash && b.Trash().Stats().Entries > 0 { // node.json was lost
+		if err := d.enableFormat(dataformat.Trash); err != nil {
+			log.Error("cannot raise the data format; an earlier release cannot read the trash", "error", err)
+		}
 	}
 	if marker.Format >= dataformat.Catalog && src.noCatalog && !src.absent {
 		src.notices = append(src.notices, catalogFile+" is missing; "+definitionsFile+" is used instead")

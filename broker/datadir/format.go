@@ -32,6 +32,8 @@ func (d *Dir) raiseFormat(format int) error {
 	d.upgrading.Lock()
 	defer d.upgrading.Unlock()
 	marker := d.marker.Raise(format)
+	// A new cluster may have to wait for the format, so its next leader must know of the trash.
+	marker.Trash = marker.Trash || d.wantsTrash && (format == dataformat.Trash || d.marker.Format == 0)
 	if marker == d.marker {
 		return nil
 	}
@@ -55,11 +57,13 @@ func (d *Dir) requestFormat(format int) error {
 
 func (d *Dir) mayOffload() error { return d.requestFormat(dataformat.Offloading) }
 
-func (d *Dir) enableACLs() error {
-	if err := d.requestFormat(dataformat.ACLs); err != nil {
+func (d *Dir) enableACLs() error { return d.enableFormat(dataformat.ACLs) }
+
+func (d *Dir) enableFormat(format int) error {
+	if err := d.requestFormat(format); err != nil {
 		return err
 	}
-	return d.raiseFormat(dataformat.ACLs)
+	return d.raiseFormat(format)
 }
 
 // markRecoveredACLs tells the broker that the directory has had ACLs. It also raises the format for

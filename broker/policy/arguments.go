@@ -80,6 +80,11 @@ type Settings struct {
 	// Dedup is what the queue remembers to know repetitions.
 	Dedup dedup.Config
 
+	// NoTrash makes removals permanent. KeepAcknowledged is how long the trash keeps acknowledged
+	// messages, in ms.
+	NoTrash          bool
+	KeepAcknowledged int64
+
 	strategy          string // dead-letter strategy as configured; see AtLeastOnce
 	ownOverflow       bool   // the overflow is an argument's, which no policy replaces
 	ownDeliveryLimit  bool   // so is the delivery limit, not the default

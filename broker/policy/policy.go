@@ -10,6 +10,7 @@ import (
 	"github.com/firemq/firemq/broker/pattern"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/queuekey"
 )
 
@@ -129,6 +130,9 @@ func sets(definition table.Table, feature queuekey.Feature) bool {
 	return slices.ContainsFunc(definition, func(f table.Field) bool { return queuekey.Named(f.Name).Feature == feature })
 }
 
+// NeedsFormat13 reports whether the policy has a key of the trash.
+func (p *Policy) NeedsFormat13() bool { return p.needsFormat(dataformat.Trash) }
+
 // needsFormat reports whether the policy has a key that came with the data format.
 func (p *Policy) needsFormat(format int) bool {
 	return !p.rabbitMQ && slices.ContainsFunc(p.Definition, func(f table.Field) bool { return queuekey.Named(f.Name).Format == format })
@@ -239,6 +243,13 @@ func (s Settings) With(definition table.Table) Settings {
 	}
 	if n, ok := number(definition, "consumer-timeout"); ok {
 		s.ConsumerTimeout = shorter(s.ConsumerTimeout, n)
+	}
+	if v, ok := definition.Get("trash"); ok {
+		on, valid := v.AsBool()
+		s.NoTrash = valid && !on
+	}
+	if n, ok := number(definition, "keep-acknowledged"); ok && n > 0 {
+		s.KeepAcknowledged = min(n, MaxTTL)
 	}
 	s.Retry = s.Retry.with(definition, "")
 	if v, ok := definition.Get(pluginKey); ok && s.Type == Classic && !s.dedup.legacy {

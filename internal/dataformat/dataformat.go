@@ -10,7 +10,7 @@ const (
 	// Current is the format that a standalone broker writes, until it uses a feature of a later one.
 	Current = 10
 	// Newest is the last format that this release reads.
-	Newest = ACLs
+	Newest = Trash
 )
 
 // The features of each format.
@@ -48,6 +48,8 @@ const (
 	// Kafka44 has the request versions of that release, replication factors and groups with both
 	// protocols. Earlier releases read their records, so only a cluster waits for it.
 	Kafka44 = 12
+
+	Trash = 13 // removed messages and deleted objects
 )
 
 // These numbers mark the directory of a cluster node instead, whatever the format of its data.
@@ -57,7 +59,7 @@ const (
 )
 
 // byClusterVersion has the newest format that each cluster version allows.
-var byClusterVersion = [...]int{1: 2, 2: 4, 3: 5, 4: 7, 5: 8, 6: 9, 7: 10, 8: 11, 9: Newest}
+var byClusterVersion = [...]int{1: 2, 2: 4, 3: 5, 4: 7, 5: 8, 6: 9, 7: 10, 8: 11, 9: 12, 10: Newest}
 
 // MaxClusterVersion is the newest cluster version that this release supports.
 const MaxClusterVersion = len(byClusterVersion) - 1

@@ -7,6 +7,8 @@ type Marker struct {
 	Format int `json:"format"`
 	// Indexed says that a directory of a later format than Offloading has offloaded segments.
 	Indexed bool `json:"indexed"`
+	// Trash says that the trash is on by default.
+	Trash bool `json:"trash"`
 }
 
 // RequiresIndex reports whether a missing index of offloaded segments is damage.
@@ -16,21 +18,25 @@ func (m Marker) RequiresIndex() bool { return m.Format == Offloading || m.Indexe
 func (m Marker) Raise(format int) Marker {
 	indexed := m.RequiresIndex() || format == Offloading
 	format = max(format, m.Format)
-	return Marker{Format: format, Indexed: indexed && format > Offloading}
+	return Marker{Format: format, Indexed: indexed && format > Offloading, Trash: m.Trash}
 }
 
 // WithoutIndex returns the marker of a copy that has the offloaded segments as files.
 func (m Marker) WithoutIndex() Marker {
 	if m.Format == Offloading {
-		return Marker{Format: Current}
+		return Marker{Format: Current, Trash: m.Trash}
 	}
-	return Marker{Format: m.Format}
+	return Marker{Format: m.Format, Trash: m.Trash}
 }
 
 // Encode has the same length for all formats, so that a full disk can replace the number in place.
 func (m Marker) Encode() []byte {
+	content := fmt.Appendf(nil, `{"format":%2d`, m.Format)
 	if m.Indexed {
-		return fmt.Appendf(nil, "{\"format\":%2d,\"indexed\":true}\n", m.Format)
+		content = append(content, `,"indexed":true`...)
 	}
-	return fmt.Appendf(nil, "{\"format\":%2d}\n", m.Format)
+	if m.Trash {
+		content = append(content, `,"trash":true`...)
+	}
+	return append(content, "}\n"...)
 }

@@ -3,6 +3,7 @@ package flow
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -40,6 +41,7 @@ type DiskGate struct {
 	arrived []DiskWrite // guarded by mu
 
 	waiting []DiskWrite // oldest first; owned by Run
+	blocks  atomic.Bool // waiting is not empty
 }
 
 // NewDiskGate returns a gate that calls sample to renew the DiskCredit. onDropped reports writes
@@ -64,6 +66,9 @@ func (g *DiskGate) Enqueue(w DiskWrite) {
 	g.Signal()
 }
 
+// Blocks reports whether a write did not fit at the last sample. Any goroutine may call it.
+func (g *DiskGate) Blocks() bool { return g.blocks.Load() }
+
 // Run serves the gate until quit is closed.
 func (g *DiskGate) Run(quit <-chan struct{}) {
 	for {
@@ -82,6 +87,7 @@ func (g *DiskGate) Run(quit <-chan struct{}) {
 		g.takeArrived() // before the sample, so that an old sample blocks no client
 		g.sample()
 		g.serve()
+		g.blocks.Store(len(g.waiting) > 0)
 	}
 }
 

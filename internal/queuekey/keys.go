@@ -291,6 +291,17 @@ var All = []*Key{
 		STOMP: true, UI: UI{Label: "Local retention (ms)", Badge: "Local", Form: "stream"},
 	},
 
+	{
+		Name: "trash", Value: Switch,
+		Help:   "With false, removed messages and the deleted queue bypass the trash.",
+		Policy: queues | Stream, Noun: "trash value", Operator: Override, Format: dataformat.Trash, Import: Unchecked,
+	},
+	{
+		Name: "keep-acknowledged", Value: Natural,
+		Help:   "The trash keeps acknowledged messages for this time, in ms.",
+		Policy: queues, Noun: "time to keep acknowledged messages", Operator: Cap, Format: dataformat.Trash, Import: Unchecked,
+	},
+
 	// The keys of RabbitMQ 4.3, which lacks the backoff and the jitter
 	{
 		Name: "delayed-retry-type", Value: oneOf("all", "failed", "returned", "disabled"), Feature: Retry,

@@ -242,6 +242,7 @@ func PolicyFormat(definition table.Table, rabbitMQ bool) (format int) {
 	for _, f := range definition {
 		switch k := Named(f.Name); {
 		case k.Feature == Offloading: // setting the policy raises the format instead
+		case k.Format == dataformat.Trash: // likewise, turning the trash on does
 		case rabbitMQ && k.Format >= dataformat.RabbitMQ43: // earlier releases keep it as an unknown key
 		default:
 			format = max(format, k.Format)

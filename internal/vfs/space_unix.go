@@ -10,14 +10,25 @@ import (
 
 // DiskFree returns the free bytes that this user may use on dir's file system.
 func (OS) DiskFree(dir string) (int64, error) {
+	free, _, err := diskSpace(dir)
+	return free, err
+}
+
+// DiskSize returns the capacity in bytes.
+func (OS) DiskSize(dir string) (int64, error) {
+	_, size, err := diskSpace(dir)
+	return size, err
+}
+
+func diskSpace(dir string) (int64, int64, error) {
 	var s unix.Statfs_t
 	for {
 		err := unix.Statfs(dir, &s)
 		if err == nil {
-			return int64(s.Bavail) * int64(s.Bsize), nil
+			return int64(s.Bavail) * int64(s.Bsize), int64(s.Blocks) * int64(s.Bsize), nil
 		}
 		if err != unix.EINTR {
-			return 0, fmt.Errorf("statfs %s: %w", dir, err)
+			return 0, 0, fmt.Errorf("statfs %s: %w", dir, err)
 		}
 	}
 }

@@ -36,6 +36,8 @@ export const POLICY_KEYS = {
   "min-cleanable-dirty-ratio": false,
   "local-retention-bytes": true,
   "local-retention-ms": true,
+  "trash": true,
+  "keep-acknowledged": true,
   "delayed-retry-type": true,
   "delayed-retry-min": true,
   "delayed-retry-max": true,

@@ -35,6 +35,7 @@ type Browser struct {
 	SkipBodies bool                        // paged messages are read only if a filter needs them
 	Visible    func(*message.Message) bool // nil: all messages
 	Numbering  Numbering
+	Removed    Removed // nil unless it reads the trash
 
 	covers   func(*Browsed) bool // the selection of a transfer; nil: all messages
 	requeues uint64              // of the queue when the current batch was copied
@@ -50,6 +51,10 @@ func (b *Browser) Page(req *Browse, each func(m *Browsed) (more bool)) Page {
 // selectAll returns the selection of the messages that the queue has now.
 func (b *Browser) selectAll() Selection {
 	s := Selection{run: b.Numbering.run}
+	if b.Removed != nil {
+		_, s.end = b.Removed.Live()
+		return s
+	}
 	b.Inspect(func(q *queue.Queue) {
 		s.end = q.NextSeq()
 		if retries, _ := q.Retries(); retries+q.Unacked() > 0 {
@@ -129,6 +134,9 @@ func (req *Browse) limitReached(page *Page, began time.Time) bool {
 
 // nextBatch fills an empty list with up to Batch messages after a cursor.
 func (b *Browser) nextBatch(from Cursor, list []Browsed) (_ []Browsed, more bool) {
+	if b.Removed != nil {
+		return b.nextRemoved(from, list)
+	}
 	switch from.Stage {
 	case StageUnacked:
 		return b.nextUnacked(from, list)
@@ -185,7 +193,7 @@ func (b *Browser) selects(req *Browse, m *Browsed) bool {
 	if _, listed := req.Sequences[b.Numbering.Shown(m.Seq)]; req.Sequences != nil && !listed {
 		return false
 	}
-	if m.Msg == nil && (!b.SkipBodies || req.Match != nil) {
+	if m.Msg == nil && (!b.SkipBodies || req.Match != nil || b.Visible != nil) {
 		present := b.load(m)
 		if !present {
 			return false
@@ -223,6 +231,9 @@ func (b *Browser) load(m *Browsed) (present bool) {
 
 // locate returns the current journal position of m.
 func (b *Browser) locate(m *Browsed) (pos uint64, present bool) {
+	if b.Removed != nil {
+		return b.locateRemoved(m)
+	}
 	if m.Stage == StageUnacked {
 		b.FindUnacked(m.channel, m.Holder.Tag, func(e *queue.Entry, _ *Holder) {
 			pos, present = e.Position(), true

@@ -76,6 +76,9 @@ func BeforeSequence(seq uint64) Cursor {
 	return c
 }
 
+// Continues reports whether the cursor is from an earlier request of a transfer.
+func Continues(c Cursor) bool { return c.selection != Selection{} }
+
 // After returns the cursor that follows a message of a queue.
 func After(m *Browsed) Cursor { return Cursor{Stage: m.Stage, place: m.place} }
 

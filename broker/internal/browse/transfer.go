@@ -90,6 +90,10 @@ func (b *Browser) restrict(req *Transfer) (Selection, *base.Error) {
 		return selection, base.Errorf(base.PreconditionFailed,
 			"the selection is from another queue, or from before a restart or failover; select the messages again")
 	}
+	if b.Removed != nil {
+		b.coverRemoved(selection)
+		return selection, nil
+	}
 	b.covers = func(m *Browsed) bool {
 		// A preview has promised to skip unacked messages. A sequence number names its message anyway.
 		unseen := req.Sequences == nil && req.Selection.mayBeUnseen(m, b.requeues)

@@ -38,9 +38,10 @@ type PolicyChange struct {
 
 // PutPolicy returns the content of an OpPutPolicy change.
 func PutPolicy(d PolicyDef) *PolicyChange {
+	native := d.NeedsFormat11() || d.NeedsFormat13()
 	return &PolicyChange{
 		Name: d.Name, Operator: d.Operator, Pattern: d.Pattern, ApplyTo: d.ApplyTo, Priority: d.Priority,
-		RabbitMQ: d.RabbitMQSemantics() || d.NeedsFormat11(), Native: d.NeedsFormat11(), compiled: d.Policy,
+		RabbitMQ: d.RabbitMQSemantics() || native, Native: native, compiled: d.Policy,
 	}
 }
 

@@ -3,6 +3,7 @@ package store
 import (
 	"time"
 
+	"github.com/firemq/firemq/broker/internal/trash"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/journal"
@@ -15,6 +16,8 @@ const (
 	// MaxAtomicBytes limits the publishes of an atomic batch. The rest of the record holds its stream
 	// data and over five million settled ranges; any further ones follow it and are not atomic.
 	MaxAtomicBytes = journal.MaxRecord / 2
+	// maxAtomicMarks is likewise the size of over five million marks of the trash.
+	maxAtomicMarks = 32 << 20
 	// minSegmentShift: positions that agree above this bit are in the same segment.
 	minSegmentShift = 13
 	// maxReused is the largest capacity that a batch's slices keep after Append.
@@ -41,6 +44,7 @@ type Batch struct {
 	markers   []marker
 	settled   []settledRange
 	states    []stateChange
+	marks     trash.MarkWriter
 	items     []byte // scratch for encoding states
 }
 
@@ -92,17 +96,20 @@ func (b *Batch) SetState(id, seq uint64, s queue.State) {
 func (s *Store) Append(b *Batch) (last Position) {
 	atomic, hasKeys, acked, ackAge := b.Atomic, b.HasKeys, b.Acked, b.AckAge
 	b.Atomic, b.HasKeys, b.Acked, b.AckAge = false, false, false, 0
-	if !b.HasPublishes() && len(b.settled)+len(b.states)+len(b.markers) == 0 {
+	if !b.HasPublishes() && len(b.settled)+len(b.states)+len(b.markers)+b.marks.Len() == 0 {
 		return 0
 	}
 	j, publishes, settled := s.j, b.publishes, b.settled
-	if len(b.streamed)+len(b.markers) > 0 || atomic && len(publishes)+len(settled) > 0 {
+	if len(b.streamed)+len(b.markers) > 0 || atomic && len(publishes)+len(settled)+b.marks.Len() > 0 {
 		last, settled = s.appendAtomic(b, hasKeys)
 		publishes = nil
 	}
 	extended := len(b.states) > 0 && s.extended()
 	for _, c := range b.states {
 		b.items = appendMessageState(b.items, c.messageID, c.State, extended)
+	}
+	if b.marks.Len() > 0 {
+		b.items = append(b.items, b.marks.Flush()...)
 	}
 	var head [maxHeadSize]byte
 	j.Lock()
@@ -113,12 +120,12 @@ func (s *Store) Append(b *Batch) (last Position) {
 			j.Keep(last)
 		}
 	}
-	if len(b.states)+len(settled) > 0 && s.streams != nil {
+	if len(b.items)+len(settled) > 0 && s.streams != nil {
 		// A crash keeps a prefix of the journal. A message that moves to a stream must be there
 		// before it leaves its queue.
 		streamJournal{s}.Seal()
 	}
-	if len(b.states) > 0 {
+	if len(b.items) > 0 {
 		last = j.AppendState(b.items)
 	}
 	for _, r := range settled {
@@ -153,6 +160,9 @@ func (s *Store) appendAtomic(b *Batch, hasKeys bool) (Position, []settledRange) 
 	var head [maxHeadSize]byte
 	for _, p := range publishes {
 		record.Publish(p.targets, weight(uint32(len(p.msg.Body()))), encodeHead(&head, p.msg), p.msg.Bytes())
+	}
+	if b.marks.Len() > 0 && b.marks.Len() < maxAtomicMarks {
+		record.State(b.marks.Flush())
 	}
 	s.j.Lock()
 	defer s.j.Unlock()

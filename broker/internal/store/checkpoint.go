@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/firemq/firemq/broker/internal/trash"
 	"github.com/firemq/firemq/broker/internal/uvarint"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/dedup"
@@ -20,10 +21,14 @@ import (
 //	for each: id, next sequence number, blocks of entries (queue.AppendBlock), an empty block
 //	number of queues that de-duplicate (absent in version 1)
 //	for each: id, keys (dedup.Window.Append)
+//	state items with the marks of the trash (only in version 3)
 //
 // Queues are captured one by one while the broker runs. Each reflects all records before the
 // checkpoint's position and some later ones, which replay can safely apply again.
-const checkpointVersion = 2
+const (
+	checkpointVersion      = 2
+	trashCheckpointVersion = 3 // since dataformat.Trash; written only if there are marks
+)
 
 // ErrBusy is returned by Index.Capture if a queue always had a message that it could not find.
 var ErrBusy = errors.New("a queue was too busy to capture")
@@ -43,6 +48,7 @@ type QueueState struct {
 	blocks   [][]byte
 	unacked  []queue.Entry // not yet packed
 	keys     []byte
+	trash    trash.Snapshot // its messages are in blocks too
 }
 
 // Reset discards what has been added, for another attempt.
@@ -175,7 +181,11 @@ func (s *Store) checkpoint(final bool) (pos Position, size int64, err error) {
 			}
 		}
 		var keys [][]byte
-		write(uvarint.Append(nil, checkpointVersion, pos, uint64(len(queues))))
+		version, marks := uint64(checkpointVersion), encodeMarks(queues)
+		if len(marks) > 0 {
+			version = trashCheckpointVersion
+		}
+		write(uvarint.Append(nil, version, pos, uint64(len(queues))))
 		for _, q := range queues {
 			if !s.extended() {
 				q.downgrade()
@@ -189,6 +199,7 @@ func (s *Store) checkpoint(final bool) (pos Position, size int64, err error) {
 		}
 		write(uvarint.Append(nil, uint64(len(keys))))
 		write(keys...)
+		write(marks...)
 		return w.Flush()
 	})
 	if err == nil {
@@ -201,8 +212,8 @@ func (s *Store) checkpoint(final bool) (pos Position, size int64, err error) {
 func (r *Replay) Checkpoint(state []byte) (err error) {
 	in := uvarint.Reader{Rest: state}
 	version := in.Next()
-	if version < 1 || version > checkpointVersion {
-		return fmt.Errorf("its state has version %d, but this release reads up to %d", version, checkpointVersion)
+	if version < 1 || version > trashCheckpointVersion {
+		return fmt.Errorf("its state has version %d, but this release reads up to %d", version, trashCheckpointVersion)
 	}
 	r.checkpointAt = in.Next()
 	merge := blockMerge{work: &r.work}
@@ -239,6 +250,9 @@ func (r *Replay) Checkpoint(state []byte) (err error) {
 	}
 	if in.Malformed {
 		return queue.ErrBlock
+	}
+	if version == trashCheckpointVersion && err == nil {
+		err = r.State(0, in.Rest)
 	}
 	return err
 }

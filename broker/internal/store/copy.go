@@ -19,10 +19,11 @@ const (
 
 // Moves lists the messages of one queue that compaction asks about, in ascending Seq.
 type Moves struct {
-	ID     uint64
-	Moves  []queue.Move
-	Quorum bool
-	Mark   Mark
+	ID      uint64
+	Moves   []queue.Move
+	Quorum  bool
+	Mark    Mark
+	Trashed []byte // state items with the marks of the found messages that are in the trash
 }
 
 // copyBatch is a group of records that compaction copies.
@@ -118,6 +119,10 @@ func (s *Store) appendCopies(b *copyBatch) {
 	b.dropMissing()
 	s.j.Lock()
 	defer s.j.Unlock()
+	// After a crash, a copy replaces its original even if the states after it are missing.
+	if marks := b.appendMarks(nil); len(marks) > 0 {
+		s.j.AppendState(marks)
+	}
 	for i := range b.records {
 		r := &b.records[i]
 		if len(r.targets) == 0 {
@@ -159,7 +164,7 @@ func (s *Store) encodeStates(b *copyBatch) (items []byte) {
 			items = q.Mark.append(items, q.ID)
 		}
 	}
-	return items
+	return b.appendMarks(items)
 }
 
 // relocate waits until the copies are committed, then points the queues at them. A message that

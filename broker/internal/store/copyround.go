@@ -102,6 +102,7 @@ func (r *copyRound) copyToSegment() error {
 	}
 	defer w.Close()
 	var copies []relocation
+	var marked Position // the marks of the trash must be on disk before their copies; see appendCopies
 	space := r.j.CopyCapacity()
 	for rest := r.survivors; len(rest) > 0; {
 		var b *copyBatch
@@ -111,6 +112,9 @@ func (r *copyRound) copyToSegment() error {
 		}
 		r.index.Locate(b.queues, false, nil)
 		b.dropMissing()
+		if marks := b.appendMarks(nil); len(marks) > 0 {
+			marked = r.appendState(marks)
+		}
 		for _, record := range b.records {
 			// The measurement may have missed a target, which makes the copy larger than planned.
 			if size := journal.MessageSize(len(record.targets), record.size); len(record.targets) > 0 && size <= space {
@@ -123,6 +127,9 @@ func (r *copyRound) copyToSegment() error {
 				return err
 			}
 		}
+	}
+	if err := r.Sync(marked); err != nil {
+		return err
 	}
 	number, err := w.Commit()
 	if err != nil {

@@ -28,10 +28,14 @@ func decodeMessage(pos Position, payload []byte) (*message.Message, error) {
 	if err != nil {
 		return nil, err
 	}
+	return r.message(pos), nil
+}
+
+func (r *record) message(pos Position) *message.Message {
 	m := message.NewBlind(r.Attributes, r.exchange, r.key, r.blind, r.props, len(r.body))
 	m.SetPosition(pos) // after the copy, this atomic store would wait for it
 	copy(m.Body(), r.body)
-	return m, nil
+	return m
 }
 
 // Prefetch implements readahead.Source.

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/firemq/firemq/broker/internal/stream"
+	"github.com/firemq/firemq/broker/internal/trash"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/dedup"
@@ -26,7 +27,8 @@ type Catalog interface {
 // Replay rebuilds the contents of queues from a checkpoint and the records after it.
 type Replay struct {
 	Catalog
-	Damaged []journal.Damage
+	Damaged     []journal.Damage
+	LastTrashID uint64 // the highest in any mark
 
 	j        *journal.Journal
 	streams  *stream.Set
@@ -42,12 +44,17 @@ type Replay struct {
 type Backlog struct {
 	// NonPersistent reports whether the journal has a non-persistent message for the queue.
 	NonPersistent bool
+	// Trashed receives the messages that have a mark, in place of the queue. With Deleted it also
+	// receives all others, and nil for their mark.
+	Trashed func(queue.Entry, *trash.Mark)
+	Deleted bool
 
 	entrySet
 	queue  *queue.Queue
 	maxSeq uint64
 	lost   bool // the checkpoint has entries whose segment is missing
 	mark   Mark
+	marks  trash.Marks
 	dedup  dedup.Config
 	keys   map[uint64]dedup.Saved // by Seq
 }
@@ -131,8 +138,10 @@ func (r *Replay) Drop(id uint64) {
 
 // Count returns the number and the body bytes of the messages that q could restore.
 func (r *Replay) Count(q *Backlog) (n int, bytes int64) {
+	marks := q.marks.Cursor()
 	for e := range q.all() {
-		if r.j.Holds(e.Pos) {
+		trashed := marks.Within(e.Seq, e.Seq) != nil
+		if r.j.Holds(e.Pos) && !trashed {
 			n, bytes = n+1, bytes+int64(e.Size)
 		}
 	}
@@ -289,10 +298,19 @@ func (r *Replay) Restore(q *Backlog) (lost int, mark Mark) {
 	if (r.summary.pos != 0 || r.UsedCheckpoint()) && q.dedup.Present {
 		q.dropSettledKeys()
 	}
+	marks := q.marks.Cursor()
 	restore := func(e queue.Entry) {
 		if r.UsedCheckpoint() && !r.j.Holds(e.Pos) {
 			lost++
 			delete(q.keys, e.Seq)
+			return
+		}
+		m := marks.Within(e.Seq, e.Seq)
+		if m != nil || q.Deleted {
+			if q.dedup.Present {
+				delete(q.keys, e.Seq)
+			}
+			q.Trashed(e, m)
 			return
 		}
 		highest := delivered[e.Priority&1]
@@ -307,6 +325,7 @@ func (r *Replay) Restore(q *Backlog) (lost int, mark Mark) {
 		blocks[i] = nil // the queue's blocks take over its memory
 		// In the common case, a block stays packed. The queue needs unpacked entries after it.
 		whole := !q.lost && b.plain && b.count == queue.BlockEntries && i+1 < len(blocks) && blocks[i+1].plain
+		whole = whole && !q.Deleted && marks.Within(b.first, blocks[i+1].last) == nil
 		flagged := b.last <= delivered[0]
 		if whole && (flagged || b.first > delivered[0]) {
 			taken := q.queue.RestorePacked(b.packed, b.first, b.last, b.bytes, flagged)

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math"
 
+	"github.com/firemq/firemq/broker/internal/trash"
 	"github.com/firemq/firemq/broker/internal/uvarint"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/dataformat"
@@ -24,6 +25,8 @@ const (
 	// Since data format 10.
 	stateExtended // the fields of stateMessage, returns, uncounted requeues, retry time
 	stateBlock    // queue id, a block of entries whose states apply
+
+	_ // trash.StateItem, since data format 13
 )
 
 // extended is false while a cluster node cannot read the newer fields of queue.Entry and queue.State.
@@ -119,6 +122,8 @@ func (r *Replay) State(_ Position, body []byte) error {
 				r.setState(q, entries[i].Seq, entries[i].State())
 			}
 			in.Rest = rest
+		case trash.StateItem:
+			r.replayMarks(nextQueue(), &in)
 		case stateDelivering:
 			nextQueue().mark = Mark{}
 		case stateDelivered:

@@ -17,6 +17,7 @@ import (
 //	stateSummary    its position, and the segments that it describes
 //	stateDelivered  for each sealed mark
 //	stateMessage    for each message whose state has changed, or its shorter or longer forms
+//	trash.StateItem for the messages in the trash
 //	stateRemoved    the gaps between the live messages of all queues
 //
 // Each item is true by itself, and none adds a message. A torn or damaged summary can therefore only
@@ -147,6 +148,7 @@ func (s *Store) prepareSummary() (records [][]byte, pos Position, size int64, er
 	if err != nil {
 		return nil, 0, 0, err
 	}
+	e.records = encodeMarks(queues)
 	for _, q := range queues {
 		if len(q.blocks) > 0 {
 			e.addQueue(q)

@@ -16,6 +16,7 @@ func (s *Store) survey() (seeks map[uint64]int, err error) {
 	queues, err := s.capture(QueueState{before: math.MaxUint64})
 	seeks = map[uint64]int{}
 	for _, q := range queues {
+		q.blocks = q.blocks[:len(q.blocks)-len(q.trash.AppendBlocks(nil))] // no consumer reads the trash
 		var previous queue.Entry
 		q.eachEntry(func(e *queue.Entry) {
 			// Copies keep the order of Seq, so they would not bring delayed messages together.

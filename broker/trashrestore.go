@@ -1,0 +1,266 @@
+package broker
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/firemq/firemq/broker/internal/access"
+	"github.com/firemq/firemq/broker/internal/browse"
+	"github.com/firemq/firemq/broker/internal/inventory"
+	"github.com/firemq/firemq/broker/internal/trash"
+	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/broker/policy"
+	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/internal/dataformat"
+)
+
+// TrashRestored is the result of one request of a restore.
+type TrashRestored struct {
+	Transferred
+	Objects []Object // that the request has created again
+	Notes   []string // sentences, such as one for each binding that could not be restored
+}
+
+// trashReader is the trash of one name, as the source of a browser or a transfer.
+type trashReader struct {
+	*browseSource // an empty queue of that name
+	c             *Conn
+	filter        TrashFilter
+	queues        []*Queue      // with their bins, in ascending id
+	batch         []trash.Found // the last result of After
+}
+
+// openReader checks the read permission. Errors: PreconditionFailed, AccessRefused, ResourceError.
+func (tr *Trash) openReader(c *Conn, f TrashFilter, from Cursor) (*trashReader, *Error) {
+	switch {
+	case f.Name == "":
+		return nil, refuse(PreconditionFailed, "name the queue whose trash to read")
+	case from.Stage != StageReady:
+		return nil, refuse(PreconditionFailed, "invalid cursor: use the cursor of the previous response")
+	}
+	if e := c.allowSource(rightRead, c.sourceOf(&f)); e != nil {
+		return nil, e
+	}
+	queues, e := tr.completeSources(c, &f)
+	empty := tr.b.privateQueue(roleQueue, c.vhost.name, f.Name, policy.Settings{Config: queue.Plain})
+	return &trashReader{browseSource: (*browseSource)(empty), c: c, filter: f, queues: queues}, e
+}
+
+func (r *trashReader) browser() *browse.Browser {
+	b := &browse.Browser{Source: r, Removed: r, Numbering: r.b.trash.numbering}
+	if r.filter.Held { // topic permissions apply even if the exchange is gone
+		b.Visible = func(m *message.Message) bool {
+			return m != nil && r.c.rights.Permits(access.OnTopic(rightRead, r.name, string(m.Key())))
+		}
+	}
+	return b
+}
+
+// Load implements browse.Source.
+func (r *trashReader) Load(pos uint64) (*message.Message, error) { return r.b.store.LoadRemoved(pos) }
+
+// After implements browse.Removed.
+func (r *trashReader) After(from queue.Place) (id uint64, entries []queue.Entry) {
+	for _, q := range r.queues {
+		var after uint64
+		if q.id == from.Seq {
+			after = from.Key
+		}
+		for more := q.id >= from.Seq; more; {
+			q.mu.Lock()
+			r.batch, after, more = q.trash.bin.Next(&r.filter, after)
+			q.mu.Unlock()
+			if len(r.batch) == 0 {
+				continue
+			}
+			entries = make([]queue.Entry, len(r.batch))
+			for i, m := range r.batch {
+				entries[i] = m.Entry()
+			}
+			return q.id, entries
+		}
+	}
+	return 0, nil
+}
+
+// Live implements browse.Removed.
+func (r *trashReader) Live() (id, nextSeq uint64) {
+	r.b.topo.RLock()
+	q := r.c.vhost.queues[r.name]
+	if r.filter.Held {
+		q = r.c.vhost.hidden[holderPrefix+r.name]
+	}
+	r.b.topo.RUnlock()
+	if q == nil {
+		return 0, 0
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.id, q.sm.NextSeq()
+}
+
+// Browse is Conn.Browse for the trash of the source that f names. The messages have their original
+// order. removedAt is in Unix ms. Errors: PreconditionFailed, AccessRefused, ResourceError.
+func (tr *Trash) Browse(c *Conn, f TrashFilter, a *Browse, each func(m *Browsed, l TrashLabel, removedAt int64) (more bool)) (Page, *Error) {
+	if page, found, e := tr.browseObject(c, f, a, each); found || e != nil {
+		return page, e
+	}
+	r, e := tr.openReader(c, f, a.From)
+	if e != nil {
+		return Page{Next: a.From}, e
+	}
+	return r.browser().Page(a, func(m *Browsed) bool {
+		i, found := slices.BinarySearchFunc(r.batch, m.Seq, func(m trash.Found, seq uint64) int { return cmp.Compare(m.Seq, seq) })
+		if m.Msg != nil {
+			m.Due = m.Msg.Delay
+		}
+		return !found || each(m, *r.batch[i].Label, int64(r.batch[i].At)*1000)
+	}), nil
+}
+
+// Restore moves messages from the trash to their source, or to a.To. It first creates a deleted source
+// again. It continues like Conn.Transfer, and has its errors. A crash leaves each message in exactly
+// one place.
+func (tr *Trash) Restore(c *Conn, f TrashFilter, a *Transfer) (TrashRestored, *Error) {
+	result := TrashRestored{Transferred: Transferred{Page: Page{Next: a.From}}}
+	f.Unprocessed = true
+	if e := tr.b.refuseDuringAlarm(); e != nil {
+		return result, e
+	}
+	if !browse.Continues(a.From) {
+		if done, e := tr.restoreObjects(c, f, a, &result); done || e != nil {
+			return result, e
+		}
+	}
+	r, e := tr.openReader(c, f, a.From)
+	if e != nil {
+		return result, e
+	}
+	request := *a
+	request.Deed, request.To, request.ForbidDrops = Move, cmp.Or(a.To, f.Name), true
+	x := c.newTransfer(&request, &result.Transferred)
+	x.from, x.trash = (*Queue)(r.browseSource), r
+	if a.To == "" {
+		x.targets[f.Name] = r.origin(x)
+	}
+	if e := x.queue(x.To).err; e != nil {
+		return result, e
+	}
+	e = x.selectFrom(r.browser())
+	if e == nil && !result.More {
+		tr.releaseObjects(c, f)
+	}
+	return result, e
+}
+
+// origin returns the destination of a restore that names none.
+func (r *trashReader) origin(x *transfer) *target {
+	c, dryRun := r.c, r.c.review != nil && r.c.review.DryRun
+	if !r.filter.Held {
+		to := x.queue(r.name)
+		if n := len(r.queues); dryRun && n > 0 && to.err != nil && to.err.Kind == NotFound {
+			// The restore would declare the queue as it was.
+			return &target{q: r.b.privateQueue(roleQueue, r.vhost, r.name, r.queues[n-1].settings.Load().Settings)}
+		}
+		return to
+	}
+	if e := c.rights.AllowExchange(rightWrite, r.name); e != nil {
+		return &target{err: e}
+	}
+	r.b.topo.RLock()
+	exchange := c.vhost.exchanges[r.name]
+	r.b.topo.RUnlock()
+	if exchange == nil || exchange.Type != typeDelayed {
+		return &target{err: refuse(NotFound, "no delayed %s; declare and bind it again, or restore to a queue", exchangeName(r.name, r.vhost))}
+	}
+	holder, e := r.b.ensureHidden(c.vhost, holderPrefix+r.name, dataformat.Retries)
+	return &target{q: holder, err: e}
+}
+
+// schedule gives the copy of a message the due time that has not passed yet, and keeps it stored.
+func (r *trashReader) schedule(a *message.Attributes, due int64, to *Queue) {
+	switch {
+	case to.role == roleHolder, due > 0 && due > r.b.opt.Now() && !to.IsStream():
+		a.Delay, a.DueAt = max(due, 1), true
+		a.StoreDelayed()
+	case !a.Persistent:
+		a.EndDelay()
+	}
+}
+
+// allow applies the topic permissions to a message that returns to its exchange.
+func (r *trashReader) allow(m *message.Message, to *Queue) *Error {
+	if to.role != roleHolder {
+		return nil
+	}
+	return r.c.rights.AllowKey(rightWrite, r.name, string(m.Key()))
+}
+
+// restore is transfer.run for the trash. The messages stay in their bins until their copies are
+// enqueued, and one record has both changes.
+func (r *trashReader) restore(x *transfer, t *turn, batch []picked) {
+	r.b.trash.restoring.Lock()
+	defer r.b.trash.restoring.Unlock()
+	r.b.store.Transactions.RLock()
+	defer r.b.store.Transactions.RUnlock()
+	t.batch = new(txBatch)
+	for _, q := range r.queues {
+		present := q.stillTrashed(batch)
+		var restored []uint64
+		x.put(t, present, func(i int, e *Error) {
+			if e != nil {
+				x.fail(e)
+			} else {
+				restored = append(restored, present[i].place.Key)
+			}
+		})
+		q.mu.Lock()
+		q.removeTrashed(t, restored, trash.Restored)
+		q.mu.Unlock()
+		x.result.Done += len(restored)
+	}
+	t.changes.Atomic = true
+	pos := t.record()
+	placed(t.batch.spans, pos)
+	t.appended(pos)
+	x.last, t.batch = max(x.last, pos), nil
+}
+
+// stillTrashed returns the queue's part of a batch. It drops the messages that an eviction or another
+// restore has taken since they were read. No lock is held.
+func (q *Queue) stillTrashed(batch []picked) []picked {
+	first := slices.IndexFunc(batch, func(p picked) bool { return p.place.Seq == q.id })
+	if first < 0 {
+		return nil
+	}
+	seqs := make([]uint64, 0, len(batch))
+	for _, p := range batch[first:] {
+		if p.place.Seq == q.id {
+			seqs = append(seqs, p.place.Key)
+		}
+	}
+	found := make([]bool, len(seqs))
+	q.mu.Lock()
+	q.trash.bin.Remove(seqs, trash.Restored, func(it trash.Item) bool {
+		i, _ := slices.BinarySearch(seqs, it.Seq)
+		found[i] = true
+		return false
+	})
+	q.mu.Unlock()
+	present := batch[first:first]
+	for i, p := range batch[first:][:len(seqs)] {
+		if found[i] {
+			present = append(present, p)
+		} else {
+			p.copy.Release()
+		}
+	}
+	return present
+}
+
+// endPreview is transfer.endPreview for a restore, whose source loses nothing.
+func (r *trashReader) endPreview(x *transfer, review *Review) *Error {
+	x.forecast.Of(forecastSource{x.queue(x.To).q}).Note("It receives %s from the trash.", inventory.Messages(x.result.Done))
+	review.addForecast(x.forecast)
+	return review.Approve()
+}

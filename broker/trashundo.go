@@ -1,0 +1,106 @@
+package broker
+
+import (
+	"github.com/firemq/firemq/broker/internal/inventory"
+)
+
+func (r *Review) permanent() bool { return r != nil && r.Permanent }
+
+// noteUndo records how far the trash can return what the action removes from a queue. id is that of
+// the action's label, or 0. q.mu must be held.
+func (r *Review) noteUndo(q *Queue, id uint64) {
+	if r == nil {
+		return
+	}
+	tr, u := q.b.trash, &r.undo
+	switch {
+	case !tr.enabled():
+		u.Limit("The trash is off; --trash-keep turns it on.")
+	case r.Permanent:
+		u.Limit("The removal is permanent.")
+	case !q.durable:
+		u.Limit("The trash does not keep queues that are not durable, or their messages.")
+	case q.isMQTTSession():
+		u.Limit("The trash does not keep the queues of MQTT sessions, or their messages.")
+	case !q.usesTrash():
+		u.Limit("A policy sets trash to false.")
+	case tr.limits().Room == 0:
+		u.Limit("Free disk space is too low for the trash.")
+	default:
+		r.noteKept(q, id)
+	}
+}
+
+func (r *Review) noteKept(q *Queue, id uint64) {
+	u := &r.undo
+	u.Possible = true
+	if !r.DryRun {
+		u.ID = id
+	}
+	if q.IsStream() {
+		return
+	}
+	if q.persistent < q.contents().Messages.Total() {
+		u.Limit(transientNotKept)
+	}
+	if q.exceedsTrash() {
+		u.Limit("The messages can exceed the size of the trash, which then keeps only the newest.")
+	}
+}
+
+const transientNotKept = "The trash does not keep transient messages."
+
+// noteMessageUndo is noteUndo for an action that leaves the queue in place.
+func (r *Review) noteMessageUndo(q *Queue, id uint64) {
+	switch {
+	case r == nil:
+	case q.IsStream():
+		r.undo.Limit("The trash does not keep what the retention or compaction of a stream removes.")
+	case q.usesTrash() && q.persistent == 0 && q.contents().Messages.Total() > 0:
+		r.undo.Limit(transientNotKept)
+	default:
+		r.noteUndo(q, id)
+	}
+}
+
+// Undo says how far the trash can reverse a reviewed action, after the action or its preview. It
+// returns nil if the action removes nothing.
+func (tr *Trash) Undo(r *Review) *TrashUndo {
+	noted := func() bool { return r.undo.Possible || len(r.undo.Limits) > 0 }
+	if !noted() {
+		tr.predictUndo(r)
+	}
+	if !noted() {
+		return nil
+	}
+	r.undo.Keep = tr.keep()
+	return &r.undo
+}
+
+// predictUndo serves the actions whose messages leave their queues afterwards.
+func (tr *Trash) predictUndo(r *Review) {
+	effects, _ := r.Effects()
+	for _, e := range effects {
+		name := e.Name
+		if e.Kind == inventory.Exchange {
+			name = holderPrefix + name
+		}
+		tr.b.topo.RLock()
+		q := tr.b.topo.storedQueue(e.VHost, name)
+		tr.b.topo.RUnlock()
+		if e.Deleted && e.Kind == inventory.Exchange {
+			r.undo.Limit("The trash does not keep exchanges or their bindings.")
+		}
+		switch {
+		case e.Lost.Total()+e.AtRisk == 0:
+		case r.Permanent:
+			r.undo.Limit("The removal is permanent.")
+		case q == nil || q.object().Kind != e.Kind:
+			r.undo.Limit("The trash keeps only the messages of this broker's durable queues.")
+		default:
+			q.mu.Lock()
+			r.noteMessageUndo(q, 0)
+			q.mu.Unlock()
+		}
+	}
+}
