@@ -70,6 +70,14 @@ func keyEffects() []keyEffect {
 			n.elapse(1000)
 			return n.takeAll("late")
 		}, "a"},
+		{table.Field{Name: "trash", Value: table.BoolValue(false)}, nil, func(n *testNode) string {
+			deadLetters(n)
+			return fmt.Sprint(n.trashedBodies(TrashFilter{Name: "q"}))
+		}, "[]"},
+		{number("keep-acknowledged", 1000), nil, func(n *testNode) string {
+			contents(n)
+			return fmt.Sprint(n.trashedBodies(TrashFilter{Name: "q"}))
+		}, "[a b h]"},
 		{number("expires", 10), nil, func(n *testNode) string {
 			n.elapse(10)
 			_, exists := n.b.Queue("/", "q")
@@ -177,7 +185,7 @@ func TestEveryAcceptedKeyHasAnEffectOrIsListedAsIgnored(t *testing.T) {
 					continue // this queue type does not accept the key
 				}
 				tested++
-				with, without := newTestNode(t), newTestNode(t)
+				with, without := newTestNode(t).useTrash(TrashOptions{}), newTestNode(t).useTrash(TrashOptions{})
 				with.b.streams.host.HasBucket = true
 				without.classic("q", base...)
 				var ignored []string

@@ -284,7 +284,7 @@ func (ch *Channel) conclude(t *turn, s *slot, verb Verb, requeue bool) {
 		q.mark.Log.Cancel(s.Entry.Seq)
 	}
 	if verb == verbClose { // the returned messages can exceed a length limit
-		q.protect()
+		q.trash.protected = max(q.trash.protected, s.Entry.Seq+1)
 	}
 	switch {
 	case q.deleted:

@@ -10,8 +10,12 @@ import (
 
 // Package datadir imports broker, so only an external test package can hand it to the simulation.
 func init() {
-	broker.NewSimStore = func(fs vfs.FS, path string) broker.SimStore {
-		return simStore{&datadir.Dir{FS: fs, Path: path}}
+	broker.NewSimStore = func(fs vfs.FS, path string, trash bool) broker.SimStore {
+		dir := &datadir.Dir{FS: fs, Path: path}
+		if trash {
+			dir.Trash = datadir.TrashOn
+		}
+		return simStore{dir}
 	}
 }
 

@@ -247,7 +247,7 @@ func (s *simulation) open() {
 		return nil
 	}}
 	s.t.Logf("opening %v %v, clean: %v", simFiles(s.fs, true), simFiles(s.fs, false), s.clean)
-	s.store = NewSimStore(s.faults, simData)
+	s.store = NewSimStore(s.faults, simData, s.seed%2 == 1)
 	s.readFault.Store(nil)
 	if s.r.IntN(3) == 0 {
 		s.breakReads(30)
@@ -874,6 +874,11 @@ func (s *simulation) finish() {
 			s.k.drain(name) // each time: what expires just now becomes a dead letter a moment later
 		}
 		s.k.end()
+		if s.b.Trash().Stats().Entries > 0 {
+			s.now.Add(s.b.trash.keep())
+			s.b.trash.enforce()
+			s.save()
+		}
 		s.b.upkeep.tick()
 		st, _ := s.b.JournalStats()
 		return s.failed.Load() || st.Live == 0 && st.LiveSize == 0 && st.Segments <= 2

@@ -28,7 +28,11 @@ const (
 // of retained oversized messages whose space it needs.
 func (x *transfer) admit(q *Queue, hasRoom bool, displaced int) *Error {
 	cfg := &q.settings.Load().Config
-	const fix = `; the remaining messages stay in the source queue. %s, or add --allow-drops ("allow_drops": true)`
+	const advice = ` %s, or add --allow-drops ("allow_drops": true)`
+	fix := "; the remaining messages stay in the source queue." + advice
+	if x.trash != nil {
+		fix = "; the remaining messages stay in the trash." + advice
+	}
 	switch {
 	case x.stopped[q] != nil:
 	case !hasRoom && cfg.Overflow != queue.DropHead:

@@ -107,7 +107,7 @@ func (ms *Marks) Read(in *uvarint.Reader, visit func(Mark)) {
 		m.First = m.Last + difference()
 		m.Last = m.First + count - 1
 		m.At += uint32(difference())
-		if in.Malformed || m.Last < m.First {
+		if in.Malformed || m.First == 0 || m.Last < m.First {
 			in.Malformed = true
 			return
 		}

@@ -1,0 +1,41 @@
+package trash
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+)
+
+func TestOrderOfEvictions(t *testing.T) {
+	const none = Everything
+	for _, c := range []struct {
+		name   string
+		limits Limits
+		now    int64
+		want   string
+	}{
+		{"within the limits", Limits{5, 60, 5, 60}, 0, ""},
+		{"time", Limits{none, none, none, none}, 2, "1:10:time 2:10:time"},
+		{"rank before age", Limits{none, 25, none, none}, 0, "4:10:size 3:10:size 2:10:size 1:5:size"},
+		{"an oversized action", Limits{none, 19, none, none}, 0, "4:10:size 3:10:size 5:20:size 2:1:size"},
+		{"evictions add room", Limits{none, none, none, 30}, 0, "4:10:disk 3:5:disk"},
+		{"no room", Limits{none, none, none, 0}, 0, "4:10:disk 1:10:disk 2:10:disk 3:10:disk 5:20:disk"},
+		{"entries", Limits{4, none, none, none}, 0, "4:10:memory"},
+		{"memory", Limits{none, none, 3, none}, 0, "4:10:memory 3:10:memory"},
+	} {
+		var a Account
+		var candidates []Candidate
+		var log []string
+		for i, rank := range []Rank{Requested, Incidental, Routine, Processed, Requested} {
+			id, used := a.NewID(), Usage{Entries: 1, Bytes: int64(10 + i/4*10), Memory: 1}
+			a.Add(used)
+			candidates = append(candidates, Candidate{used, id, rank, int64(id), func(bytes int64, why Cause) {
+				log = append(log, fmt.Sprintf("%d:%d:%s", id, min(bytes, used.Bytes), why))
+			}})
+		}
+		next := a.Enforce(candidates, c.limits, c.now)
+		if got := strings.Join(log, " "); got != c.want || next != c.now+1 {
+			t.Errorf("%s: evicted %q, want %q; next expiry %d", c.name, got, c.want, next)
+		}
+	}
+}
