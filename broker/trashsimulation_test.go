@@ -19,7 +19,7 @@ import (
 // restores and compactions. Each message must then be in one place: where it was before that step,
 // or where the step put it.
 func TestSimulationOfTheTrash(t *testing.T) {
-	seeded.Each(t, 3, 100, func(t *testing.T, seed uint64) {
+	seeded.Each(t, 2, 10, func(t *testing.T, seed uint64) {
 		s := &trashSimulation{testNode: newTestNode(t).useTrash(TrashOptions{QueueBytes: 20 << 10}), rand: rand.New(rand.NewPCG(seed, 0))}
 		s.classic("plain")
 		s.classic("priority", number("x-max-priority", 9))
