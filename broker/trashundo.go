@@ -13,30 +13,52 @@ func (r *Review) noteUndo(q *Queue, id uint64) {
 		return
 	}
 	tr, u := q.b.trash, &r.undo
-	switch {
-	case !tr.enabled():
-		u.Limit("The trash is off; --trash-keep turns it on.")
-	case r.Permanent:
-		u.Limit("The removal is permanent.")
+	switch obstacle := tr.obstacle(r); {
+	case obstacle != "":
+		u.Limit(obstacle)
 	case !q.durable:
 		u.Limit("The trash does not keep queues that are not durable, or their messages.")
 	case q.isMQTTSession():
 		u.Limit("The trash does not keep the queues of MQTT sessions, or their messages.")
 	case !q.usesTrash():
 		u.Limit("A policy sets trash to false.")
-	case tr.limits().Room == 0:
-		u.Limit("Free disk space is too low for the trash.")
 	default:
 		r.noteKept(q, id)
 	}
 }
 
+// obstacle returns why the trash keeps nothing of an action, or "".
+func (tr *Trash) obstacle(r *Review) string {
+	switch {
+	case !tr.enabled():
+		return "The trash is off; --trash-keep turns it on."
+	case r.permanent():
+		return "The removal is permanent."
+	case tr.limits().Room == 0:
+		return "Free disk space is too low for the trash."
+	}
+	return ""
+}
+
+func (r *Review) limitUndo(sentence string) {
+	if r != nil {
+		r.undo.Limit(sentence)
+	}
+}
+
+func (r *Review) allowUndo(id uint64) {
+	if r == nil {
+		return
+	}
+	r.undo.Possible = true
+	if !r.DryRun {
+		r.undo.ID = id
+	}
+}
+
 func (r *Review) noteKept(q *Queue, id uint64) {
 	u := &r.undo
-	u.Possible = true
-	if !r.DryRun {
-		u.ID = id
-	}
+	r.allowUndo(id)
 	if q.IsStream() {
 		return
 	}

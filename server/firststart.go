@@ -30,7 +30,7 @@ func (s *Server) createDefaultVHost(b *broker.Broker) error {
 		return nil
 	}
 	b.AddVHost(name)
-	if e := b.DeleteVHost("/"); e != nil {
+	if e := b.DeleteVHostWithReview("/", &broker.Review{Permanent: true}); e != nil {
 		return fmt.Errorf("create default vhost %q: %s", name, e.Text)
 	}
 	return nil

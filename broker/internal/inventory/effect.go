@@ -27,7 +27,7 @@ func (e *Effect) Note(format string, args ...any) {
 }
 
 var subjects = map[Kind]string{
-	Queue: "Queue", Stream: "Stream", Exchange: "Exchange", VHost: "Vhost", MQTTTopics: "MQTT topic filter",
+	Queue: "Queue", Stream: "Stream", Topic: "Topic", Exchange: "Exchange", VHost: "Vhost", MQTTTopics: "MQTT topic filter",
 }
 
 // String describes the effect in complete sentences.

@@ -92,6 +92,7 @@ type Kind string
 const (
 	Queue      Kind = "queue"
 	Stream     Kind = "stream"
+	Topic      Kind = "topic" // or a super stream; only in the trash
 	Exchange   Kind = "exchange"
 	VHost      Kind = "vhost"
 	MQTTTopics Kind = "mqtt_topics" // named by a topic filter
