@@ -66,6 +66,16 @@ func (t *topology) storedQueue(vhost, name string) *Queue {
 
 // addHidden is the rest of addQueue for a hidden queue.
 func (v *VHost) addHidden(q *Queue) {
+	if q.records == nil { // otherwise it returns from the trash
+		q.initHidden()
+	}
+	if v.hidden == nil {
+		v.hidden = map[string]*Queue{}
+	}
+	v.hidden[q.name] = q
+}
+
+func (q *Queue) initHidden() {
 	settings, _ := policy.Parse(nil, policy.Properties{Durable: true}, "")
 	if q.name == stateQueue {
 		q.records = queuestate.NewRecords()
@@ -73,10 +83,6 @@ func (v *VHost) addHidden(q *Queue) {
 	} else {
 		q.initHolder(settings)
 	}
-	if v.hidden == nil {
-		v.hidden = map[string]*Queue{}
-	}
-	v.hidden[q.name] = q
 }
 
 // removeHidden detaches the hidden queues of a deleted vhost and returns them.

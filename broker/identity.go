@@ -222,6 +222,7 @@ func (r *recovery) audit(payload []byte) error {
 	}
 	switch key := (queueKey{c.VHost, c.Name}); {
 	case c.Op == catalog.OpDeclareQueue && !mangled(c.VHost+c.Queue.Name):
+		delete(r.deleted, c.Queue.ID) // a stream returns from the trash with its id
 		r.declared[c.Queue.ID] = c.Queue
 		r.declaredAs[queueKey{c.VHost, c.Queue.Name}] = c.Queue.ID
 	case c.Op == catalog.OpDeleteQueue && r.declaredAs[key] != 0:
@@ -276,7 +277,7 @@ func (r *recovery) resolve() (unknown []UnknownQueue) {
 	}
 	for name := range r.implied {
 		if v := r.b.topo.vhosts[name]; v != nil && len(v.queues)+len(v.hidden) == 0 {
-			r.b.topo.apply(&change{Op: catalog.OpDeleteVHost, VHost: name})
+			_ = r.apply(&change{Op: catalog.OpDeleteVHost, VHost: name}) // the vhost exists
 		}
 	}
 	older := 0

@@ -123,20 +123,21 @@ func (q *Queue) afterCrash(e queue.Entry) queue.Entry {
 func (b *Broker) queuesByID() []*Queue {
 	// With the id beside it, a comparison need not load the queue from memory.
 	type entry struct {
-		id uint64
-		q  *Queue
+		id   uint64
+		q    *Queue
+		kept bool
 	}
 	b.topo.RLock()
 	entries := make([]entry, 0, len(b.topo.byID))
 	for id, q := range b.topo.byID {
-		entries = append(entries, entry{id, q})
+		entries = append(entries, entry{id, q, b.topo.deleted.Keeps(id)})
 	}
 	vhosts := maps.Clone(b.topo.vhosts)
 	b.topo.RUnlock()
 	slices.SortFunc(entries, func(a, b entry) int { return cmp.Compare(a.id, b.id) })
 	queues := make([]*Queue, 0, len(entries))
 	for _, e := range entries {
-		if vhosts[e.q.vhost] != nil { // as in queueByID
+		if e.kept || vhosts[e.q.vhost] != nil { // as in queueByID
 			queues = append(queues, e.q)
 		}
 	}

@@ -1,6 +1,10 @@
 package broker
 
-import "github.com/firemq/firemq/broker/internal/topics"
+import (
+	"slices"
+
+	"github.com/firemq/firemq/broker/internal/topics"
+)
 
 func (b *Broker) kafkaTopic(v *VHost, name string) *KafkaTopic {
 	return v.topics.Snapshot(name, &b.topo.RWMutex)
@@ -63,3 +67,31 @@ func (s State) StreamDeletions() uint64 { return s.v.topics.Deletions() }
 
 // TopicChanges rises after a topic of the vhost has been created, extended or deleted.
 func (s State) TopicChanges() uint64 { return s.v.topics.Changes() }
+
+// StreamRestores rises before a stream that returns from the trash can be found. Like the next two
+// methods, it is internal to FireMQ.
+func (s State) StreamRestores() uint64 { return s.v.restores.Load() }
+
+// StreamByID returns a stream of the vhost, or nil. One in the trash is marked as removed.
+func (s State) StreamByID(id uint64) *Queue {
+	s.b.topo.RLock()
+	defer s.b.topo.RUnlock()
+	q := s.b.topo.byID[id]
+	o, _ := s.b.topo.deleted.Owner(id)
+	if q == nil || !q.IsStream() || q.vhost != s.v.name || o.Sealed() {
+		return nil
+	}
+	return q
+}
+
+// PartitionOf returns the place of a stream in the preferred topic, or else in its first one.
+func (s State) PartitionOf(q *Queue, preferred string) (topic string, index int32) {
+	s.b.topo.RLock()
+	defer s.b.topo.RUnlock()
+	names := s.v.topics.Listing(q.name)
+	if len(names) == 0 {
+		return q.name, 0
+	}
+	topic = names[max(slices.Index(names, preferred), 0)]
+	return topic, int32(slices.IndexFunc(s.v.topics.List(topic).Partitions, func(p PartitionDef) bool { return p.Stream == q.name }))
+}

@@ -69,6 +69,9 @@ func (b *Broker) OpenKafkaTransactions(visit func(vhost string, q *Queue, produc
 		if !q.IsStream() {
 			continue
 		}
+		if s, exists := b.State(q.vhost); !exists || s.StreamByID(q.id) != q { // its vhost is in the trash
+			continue
+		}
 		for producer := range q.stream.Log.OpenTransactions() {
 			visit(q.vhost, q, producer)
 		}

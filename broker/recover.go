@@ -50,6 +50,7 @@ func (b *Broker) recover(start *Snapshot) (Recovery, error) {
 	}
 	b.restarted = stats.Recovered.Records > 0 || !stats.Recovered.Clean || r.replay.UsedCheckpoint()
 	rec := Recovery{Notices: r.notices, Bytes: stats.Recovered.Bytes, Restored: r.replay.UsedCheckpoint()}
+	r.installKept()
 	for _, q := range r.queues {
 		r.install(q)
 		if b.restarted && !(r.replay.StoppedCleanly() && r.replay.UsedCheckpoint()) {
@@ -120,7 +121,10 @@ func (r *recovery) restore(s *Snapshot) error {
 		return err
 	}
 	r.reserve(s.Queues)
-	return r.restoreQueues(s)
+	if err := r.restoreQueues(s); err != nil {
+		return err
+	}
+	return r.restoreDeleted(s.Deleted)
 }
 
 // reserve sizes the maps of queues, which are still empty. Growing them would hash each key again.
@@ -175,14 +179,20 @@ func (r *recovery) apply(c *change) error {
 	if err := r.b.topo.apply(c); err != nil {
 		return err
 	}
-	for _, q := range c.Local.removed {
-		r.forget(q)
+	for _, q := range slices.Concat(c.Local.removed, c.Local.ended) {
+		if r.b.topo.deleted.Keeps(q.id) {
+			delete(r.omitted, q.id)
+		} else {
+			r.forget(q)
+		}
 	}
 	switch v := r.b.topo.vhosts[c.VHost]; c.Op {
 	case catalog.OpAddVHost:
 		if delete(r.implied, c.VHost); !c.Local.changed && mangled(c.VHost) {
 			r.collisions[queueKey{vhost: c.VHost}] = nil // two vhosts were stored under one name
 		}
+	case catalog.OpKeep:
+		r.b.trash.account.Recovered(c.Deletion.ID)
 	case catalog.OpDeclareQueue:
 		r.track(c.Local.queue)
 	case catalog.OpPutPolicy, catalog.OpDeletePolicy: // later keys are replayed under the policy of their time
@@ -240,13 +250,7 @@ func (r *recovery) newQueue(d *QueueDef) (*Queue, error) {
 	if r.b.topo.vhosts[d.VHost] == nil {
 		return nil, fmt.Errorf("queue '%s' belongs to vhost '%s', which is not defined", d.Name, d.VHost)
 	}
-	settings, err := r.b.topo.settings.parse(d)
-	if err != nil {
-		return nil, err
-	}
-	q := r.b.makeQueue(d, settings)
-	q.durable, q.declared = true, true
-	return q, nil
+	return r.b.topo.newStoredQueue(d)
 }
 
 // queue declares a stored queue. It updates d with the id and the name that the queue gets.
@@ -258,7 +262,7 @@ func (r *recovery) queue(d *QueueDef) error {
 	switch holder := r.b.topo.storedQueue(d.VHost, d.Name); {
 	case holder != nil && (d.ID == 0 || d.ID == holder.id):
 		return nil
-	case r.queues[d.ID] != nil && !r.unknown[d.ID]:
+	case r.queues[d.ID] != nil && !r.unknown[d.ID] && !r.b.topo.deleted.Keeps(d.ID):
 		return fmt.Errorf("%w: %s has id %d, which another queue uses", ErrDefinitions, queueName(d.Name, d.VHost), d.ID)
 	case holder != nil:
 		r.resolveCollision(holder, d)
@@ -375,6 +379,7 @@ func Inspect(o Options) (Inspection, error) {
 	if err != nil {
 		return in, err
 	}
+	r.installKept()
 	for _, q := range r.queues {
 		r.install(q)
 		if q.name != stateQueue {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/firemq/firemq/broker/internal/browse"
 	"github.com/firemq/firemq/broker/internal/catalog"
+	"github.com/firemq/firemq/broker/internal/deleted"
 	"github.com/firemq/firemq/broker/internal/queuestate"
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/internal/topics"
@@ -38,6 +39,7 @@ type topology struct {
 
 	parameters catalog.Parameters
 	settings   sharedSettings
+	deleted    *deleted.Set // see deletion.go
 
 	nextID          uint64         // of the next durable queue
 	transientQueues uint64         // ids assigned from transientIDs on
@@ -67,6 +69,7 @@ type outcome struct {
 	changed   bool            // false if the topology was already in the requested state
 	transient bool            // the object does not survive a restart
 	removed   []*Queue        // no longer in the topology, but they still hold their messages
+	ended     []*Queue        // no longer kept; the caller must pass them to Trash.free
 	unbound   []route.Binding // removed bindings, unless a cascade reports them later
 	topics    []string        // that the change may have deleted
 	contents  *vhostContents  // of a deleted vhost; the caller must pass them to removeContents
@@ -174,7 +177,7 @@ func (t *topology) log(c *change) {
 // apply makes a change in memory and sets c.Local.outcome. Applying a change twice is harmless.
 func (t *topology) apply(c *change) (err error) {
 	v := t.vhosts[c.VHost]
-	if v == nil && c.Op != catalog.OpUser && c.Op != catalog.OpGlobal && c.Op != catalog.OpAddVHost {
+	if v == nil && c.NeedsVHost() {
 		return fmt.Errorf("%s in vhost '%s': %w", c.Op, c.VHost, errNoVHost)
 	}
 	if v != nil {
@@ -196,7 +199,14 @@ func (t *topology) apply(c *change) (err error) {
 		if c.Local.changed = v == nil; c.Local.changed {
 			err = t.addVHost(c.VHost)
 		}
+	case catalog.OpKeep:
+		t.keep(v, *c.Deletion)
+	case catalog.OpRestore:
+		c.Local.changed = t.restore(c.Deletion.ID)
+	case catalog.OpForget:
+		t.forget(c)
 	case catalog.OpDeleteVHost:
+		t.end(c, t.deleted.ForgetVHost(v.name)...)
 		c.Local.removed = t.removeHidden(v)
 		c.Local.contents = t.removeVHost(v)
 		if t.recovering() {
@@ -379,6 +389,17 @@ func (t *topology) removeExchange(v *VHost, x *liveExchange) route.Remains[*Queu
 	return t.b.routes.DetachExchange(v.name, x.Name)
 }
 
+// newStoredQueue validates a definition and returns a queue that is not in the topology yet.
+func (t *topology) newStoredQueue(d *QueueDef) (*Queue, error) {
+	settings, err := t.settings.parse(d)
+	if err != nil {
+		return nil, err
+	}
+	q := t.b.makeQueue(d, settings)
+	q.durable, q.declared = true, true
+	return q, nil
+}
+
 // addQueue initialises q, gives it an id unless it has one, and makes it routable.
 func (t *topology) addQueue(v *VHost, q *Queue) {
 	b := t.b
@@ -395,6 +416,10 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 	}
 	if q.id != 0 {
 		t.byID[q.id] = q
+	}
+	revived := t.deleted.Release(q.id)
+	if revived {
+		v.restores.Add(1) // before a Kafka client can find the topic
 	}
 	if isHidden(q.name) {
 		v.addHidden(q)
@@ -437,9 +462,11 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 }
 
 func (t *topology) removeQueue(v *VHost, q *Queue) route.Remains[*Queue] {
+	if !t.deleted.Keeps(q.id) {
+		delete(t.byID, q.id)
+	}
 	if isHidden(q.name) {
 		delete(v.hidden, q.name)
-		delete(t.byID, q.id)
 		return route.Remains[*Queue]{}
 	}
 	delete(v.queues, q.name)
@@ -447,7 +474,6 @@ func (t *topology) removeQueue(v *VHost, q *Queue) route.Remains[*Queue] {
 		q.stream.MarkRemoved()
 		v.topics.StreamRemoved(q.name)
 	}
-	delete(t.byID, q.id)
 	t.b.activity.queues.Remove(q, &q.changed)
 	t.arguments.Add(-q.kept)
 	v.listedQueues.Delete(q.name)
@@ -457,7 +483,7 @@ func (t *topology) removeQueue(v *VHost, q *Queue) route.Remains[*Queue] {
 // queueByID returns a queue that can have records in the journal, or nil.
 func (t *topology) queueByID(id uint64) *Queue {
 	q := t.byID[id]
-	if q == nil || t.vhosts[q.vhost] == nil { // the contents of a deleted vhost leave in steps
+	if q == nil || t.vhosts[q.vhost] == nil && !t.deleted.Keeps(id) { // the contents of a deleted vhost leave in steps
 		return nil
 	}
 	return q

@@ -17,7 +17,7 @@ func (tr *Trash) Entries(f TrashFilter) []TrashEntry { return tr.list(nil, f, tr
 
 // List returns the entries of the connection's vhost whose source its user may read, newest first.
 func (tr *Trash) List(c *Conn, f TrashFilter) []TrashEntry {
-	hidden := func(q *Queue) bool { return c.allowSource(rightRead, q.object()) != nil }
+	hidden := func(q *Queue) bool { return c.mayReadTrash(q) != nil }
 	return tr.list(c, f, slices.DeleteFunc(tr.sources(c, &f), hidden))
 }
 
@@ -105,7 +105,7 @@ func (tr *Trash) Empty(c *Conn, f TrashFilter) (messages int, e *Error) {
 	if e != nil {
 		return 0, e
 	}
-	sources = slices.DeleteFunc(sources, func(q *Queue) bool { return c.mayEmpty(q.object()) != nil })
+	sources = slices.DeleteFunc(sources, func(q *Queue) bool { return c.mayEmptyTrash(q) != nil })
 	effects := tr.emptyObjects(c, f, true)
 	counts := make([]int, len(sources))
 	for i, q := range sources {

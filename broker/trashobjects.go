@@ -1,31 +1,250 @@
 package broker
 
-import "github.com/firemq/firemq/broker/internal/trash"
+import (
+	"cmp"
+	"slices"
 
-func (tr *Trash) objectCandidates() []trash.Candidate { return nil }
+	"github.com/firemq/firemq/broker/internal/catalog"
+	"github.com/firemq/firemq/broker/internal/deleted"
+	"github.com/firemq/firemq/broker/internal/inventory"
+	"github.com/firemq/firemq/broker/internal/trash"
+	"github.com/firemq/firemq/internal/acl"
+)
 
-func (tr *Trash) withObjects(_ *Conn, _ TrashFilter, entries []TrashEntry) []TrashEntry {
-	return entries
+// This file lists, browses and empties the deleted objects in the trash. No lock is held.
+
+// keptObject is a deleted object with its kept queues. Only a vhost can have none.
+type keptObject struct {
+	deleted.Object
+	queues []*Queue
 }
 
-func (tr *Trash) restoreObjects(*Conn, TrashFilter, *Transfer, *TrashRestored) (done bool, e *Error) {
-	return false, nil
+// objects returns the matching objects, newest first. match runs under the topology lock.
+func (tr *Trash) objects(match func(*deleted.Object) bool) (list []keptObject) {
+	t := &tr.b.topo
+	t.RLock()
+	defer t.RUnlock()
+	for _, o := range t.deleted.List(match) {
+		list = append(list, keptObject{o, t.keptQueues(o.ID)})
+	}
+	return list
 }
 
-func (tr *Trash) releaseObjects(*Conn, TrashFilter) {}
-
-func (tr *Trash) emptyObjects(_ *Conn, _ TrashFilter, dryRun bool) []Effect { return nil }
-
-func (tr *Trash) browseObject(*Conn, TrashFilter, *Browse, func(*Browsed, TrashLabel, int64) bool) (page Page, found bool, e *Error) {
-	return page, false, nil
+// namedObjects returns the objects that have the filter's name, if any. c is nil for all vhosts.
+func (tr *Trash) namedObjects(c *Conn, f *TrashFilter) []keptObject {
+	return tr.objects(func(o *deleted.Object) bool { return f.MatchesSource(o.Source()) && (c == nil || c.sees(o)) })
 }
 
-// RestoreVHost restores a deleted vhost.
-func (tr *Trash) RestoreVHost(name string, id uint64, r *Review) (TrashRestored, *Error) {
-	return TrashRestored{}, refuse(NotFound, "the trash has no vhost '%s'", name)
+// sees requires the topology lock.
+func (c *Conn) sees(o *deleted.Object) bool {
+	return o.Kind != inventory.VHost && !o.Sealed() && c.b.topo.vhosts[o.VHost] == c.vhost
 }
 
-// EmptyVHost permanently removes a deleted vhost.
+// coveredBy returns a deleted vhost and the objects that were in its trash.
+func (tr *Trash) coveredBy(id uint64) []keptObject {
+	return tr.objects(func(o *deleted.Object) bool { return o.ID == id || o.Within == id })
+}
+
+// guardKept applies the ACLs that covered a queue before its deletion. It admits a queue that is not kept.
+func (c *Conn) guardKept(op acl.Operation, q *Queue) *Error {
+	g := c.rights.Guard()
+	if !g.Restricts(op) {
+		return nil
+	}
+	c.b.topo.RLock()
+	o, kept := c.b.topo.deleted.Owner(q.id)
+	c.b.topo.RUnlock()
+	if !kept {
+		return nil
+	}
+	topics, exchanges := o.Origins(q.name)
+	if q.IsStream() {
+		topics = append(topics, q.name)
+	}
+	return g.CheckDeleted(op, q.name, topics, exchanges)
+}
+
+// mayReadTrash checks that the user may read the trash of these queues.
+func (c *Conn) mayReadTrash(queues ...*Queue) (e *Error) {
+	for i := 0; i < len(queues) && e == nil; i++ {
+		e = cmp.Or(c.allowSource(rightRead, queues[i].object()), c.guardKept(acl.Read, queues[i]))
+	}
+	return e
+}
+
+// mayEmptyTrash is mayReadTrash for a permanent removal.
+func (c *Conn) mayEmptyTrash(queues ...*Queue) *Error {
+	e := c.mayReadTrash(queues...)
+	for i := 0; i < len(queues) && e == nil; i++ {
+		e = cmp.Or(c.allowSource(rightConfigure, queues[i].object()), c.guardKept(acl.Delete, queues[i]))
+	}
+	return e
+}
+
+// streamed returns the contents of the object's streams.
+func (o *keptObject) streamed() (messages int, bytes int64) {
+	for _, q := range o.queues {
+		if q.IsStream() {
+			messages += q.ready()
+			bytes += q.stream.Bytes()
+		}
+	}
+	return messages, bytes
+}
+
+// binned adds up the entries in the object's bins that have an ID, or all for 0.
+func (o *keptObject) binned(id uint64) (sum TrashEntry) {
+	for _, q := range o.queues {
+		q.mu.Lock()
+		q.trash.bin.Entries(func(e trash.Entry, _ trash.Usage) {
+			if id == 0 || e.ID == id {
+				sum.Messages += e.Messages
+				sum.Bytes += e.Bytes
+				sum.Evicted += e.Evicted
+			}
+		})
+		q.mu.Unlock()
+	}
+	return sum
+}
+
+// entry returns the object's row, with all messages that were deleted with it.
+func (o *keptObject) entry(keep int64) TrashEntry {
+	e, binned := o.Entry(keep), o.binned(o.ID)
+	e.Messages, e.Bytes = o.streamed()
+	e.Messages += binned.Messages
+	e.Bytes += binned.Bytes
+	e.Evicted = binned.Evicted
+	return e
+}
+
+// withObjects replaces the entries of each deletion with one row.
+func (tr *Trash) withObjects(c *Conn, f TrashFilter, entries []TrashEntry) []TrashEntry {
+	var rows []TrashEntry
+	listed := map[uint64]bool{}
+	for _, o := range tr.namedObjects(c, &f) {
+		if o.Matches(&f) && (c == nil || c.mayReadTrash(o.queues...) == nil) {
+			rows = append(rows, o.entry(tr.keep()))
+			listed[o.ID] = true
+		}
+	}
+	return append(slices.DeleteFunc(entries, func(e TrashEntry) bool { return listed[e.ID] }), rows...)
+}
+
+// browseObject reads a deleted stream, which can be a partition of a deleted topic.
+func (tr *Trash) browseObject(c *Conn, f TrashFilter, a *Browse, each func(*Browsed, TrashLabel, int64) bool) (page Page, found bool, e *Error) {
+	page.Next = a.From
+	objects := tr.objects(func(o *deleted.Object) bool {
+		named := o.Name == f.Name || slices.ContainsFunc(o.Defs.Queues, func(d QueueDef) bool { return d.Name == f.Name })
+		return named && !f.Held && c.sees(o) && o.Matches(&f)
+	})
+	if len(objects) == 0 || objects[0].Kind == inventory.Queue {
+		return page, false, nil
+	}
+	o := objects[0]
+	i := slices.IndexFunc(o.queues, func(q *Queue) bool { return q.name == f.Name })
+	q := o.queues[max(i, 0)]
+	if e := c.mayReadTrash(q); e != nil {
+		return page, true, e
+	}
+	if i < 0 && len(o.queues) > 1 {
+		return page, true, refuse(PreconditionFailed, "cannot browse the deleted topic '%s' as a whole; name a partition, such as '%s'", o.Name, q.name)
+	}
+	page, e = q.browser().StreamPage(q.stream.Stream, queueName(q.name, q.vhost), a, func(m *Browsed) bool {
+		return each(m, o.Label(), o.At)
+	})
+	return page, true, e
+}
+
+// emptyObjects follows the emptying of the bins, whose messages its effects omit.
+func (tr *Trash) emptyObjects(c *Conn, f TrashFilter, dryRun bool) (effects []Effect) {
+	var ended []catalog.Deletion
+	for _, o := range tr.namedObjects(c, &f) {
+		selected := o.Matches(&f)
+		if !selected && !o.Restored || c.mayEmptyTrash(o.queues...) != nil {
+			continue
+		}
+		if selected {
+			messages, _ := o.streamed()
+			effects = append(effects, o.removal(messages))
+		}
+		switch {
+		case dryRun:
+		case o.drained() || selected && o.binned(0).Messages == 0:
+			ended = append(ended, catalog.Deletion{ID: o.ID})
+		case selected: // the filter omits some of its entries
+			tr.b.topo.Lock()
+			tr.b.topo.mustCommit(o.restoration())
+			tr.b.topo.Unlock()
+		}
+	}
+	tr.forget(trash.Emptied, ended...)
+	return effects
+}
+
+func (o *keptObject) removal(messages int) Effect {
+	return Effect{Object: o.Source(), Deleted: true, Lost: Inventory{inventory.Stored: messages}, Notes: []string{"It is in the trash."}}
+}
+
+// drained reports whether no message is in the object's bins or on the way there.
+func (o *keptObject) drained() bool { return !slices.ContainsFunc(o.queues, (*Queue).hasTrash) }
+
+func (q *Queue) hasTrash() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return !q.trashIsEmpty()
+}
+
+// EmptyVHost permanently removes the deleted vhosts with a name, or the one with an ID that is not 0.
+// The caller checks for an administrator. Errors: NotFound, InternalError, and those of r.
 func (tr *Trash) EmptyVHost(name string, id uint64, r *Review) (messages int, e *Error) {
-	return 0, refuse(NotFound, "the trash has no vhost '%s'", name)
+	tr.b.vhostChange.Lock()
+	defer tr.b.vhostChange.Unlock()
+	var effects []Effect
+	var ended []catalog.Deletion
+	for _, vhost := range tr.deletedVHosts(name, id) {
+		if vhost.Restored { // its entries belong to the trash of the restored vhost
+			continue
+		}
+		lost := 0
+		for _, o := range tr.coveredBy(vhost.ID) {
+			streamed, _ := o.streamed()
+			lost += streamed + o.binned(0).Messages
+		}
+		messages += lost
+		effects = append(effects, vhost.removal(lost))
+		ended = append(ended, catalog.Deletion{ID: vhost.ID})
+	}
+	if ended == nil {
+		return 0, noDeletedVHost(name)
+	}
+	if r != nil {
+		r.Permanent = true
+	}
+	if e := r.Approve(effects...); e != nil {
+		return 0, e
+	}
+	tr.forget(trash.Emptied, ended...)
+	return messages, tr.syncTopology()
+}
+
+func (tr *Trash) deletedVHosts(name string, id uint64) []keptObject {
+	return tr.objects(func(o *deleted.Object) bool {
+		return o.Kind == inventory.VHost && o.Name == name && o.Within == 0 && (id == 0 || o.ID == id)
+	})
+}
+
+func noDeletedVHost(name string) *Error {
+	return refuse(NotFound, "the trash has no such deletion of vhost '%s'; list its entries with: firemq ctl trash list", name)
+}
+
+// syncTopology follows a change, and waits for the disk. Error: InternalError.
+func (tr *Trash) syncTopology() *Error {
+	tr.b.topo.RLock()
+	latest := Snapshot{Position: tr.b.topo.pos}
+	tr.b.topo.RUnlock()
+	if err := tr.b.Commit(&latest); err != nil {
+		return refuse(InternalError, "cannot change the trash: the journal failed; see the broker's log")
+	}
+	return nil
 }

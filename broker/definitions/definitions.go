@@ -90,6 +90,9 @@ type own struct {
 	Checksum    string       `json:"checksum,omitempty"`
 	Reviewed    []auth.Grant `json:"reviewed_permissions,omitempty"`
 	Bound       [][2]string  `json:"bound_exchanges,omitempty"`
+
+	Deleted []catalog.Deleted `json:"deleted,omitempty"`
+
 	// Args holds the arguments of exchanges, queues and bindings as field tables, in
 	// their order here: JSON alone loses the types of numbers.
 	ExchangeArgs, QueueArgs, BindingArgs [][]byte
@@ -157,6 +160,10 @@ func Encode(w io.Writer, s *broker.Snapshot) error {
 	listOf(d, "queues", o.Queues, as)
 	if o.Directory != "" {
 		d.value("directory", o.Directory)
+	}
+	o.Deleted = s.Deleted
+	if len(o.Deleted) > 0 {
+		rowsOf(d, "deleted", slices.Values(o.Deleted))
 	}
 	d.value("checksum", o.checksum())
 	if len(s.Users.Reviewed) > 0 {
@@ -226,6 +233,7 @@ func Decode(p []byte) (broker.Snapshot, error) {
 	f.users(&s.Users)
 	s.Users.Reviewed = o.Reviewed
 	s.BoundExchanges = o.Bound
+	s.Deleted = o.Deleted
 	for _, v := range f.VHosts {
 		s.VHosts = append(s.VHosts, v.Name)
 		if m := v.meta(); !m.Empty() {

@@ -16,6 +16,9 @@ func (o *own) checksum() string {
 		vhost, name := string([]rune(q.VHost)), string([]rune(q.Name)) // invalid UTF-8 as JSON stores it
 		fmt.Fprintf(h, "%d %d:%s %d:%s\n", q.ID, len(vhost), vhost, len(name), name)
 	}
+	for _, d := range o.Deleted {
+		fmt.Fprintf(h, "%d %d\n", d.ID, d.Kept)
+	}
 	return fmt.Sprintf("%x", h.Sum(nil)[:16])
 }
 

@@ -37,6 +37,9 @@ const (
 	OpDeleteParameter = "parameter.delete"
 	OpCreateACLs      = "acl.create" // since format 12, like the next
 	OpDeleteACLs      = "acl.delete"
+	OpKeep            = "trash.keep"    // since format 13, like the next two; it precedes the deletions in its batch
+	OpRestore         = "trash.restore" // it follows the declarations in its batch
+	OpForget          = "trash.forget"
 )
 
 // Change is one topology change. Its JSON form is the body of a topology record. L is the state
@@ -61,6 +64,7 @@ type Change[L any] struct {
 	Parameter *Parameter `json:"parameter,omitempty"`
 	Paused    bool       `json:"paused,omitempty"`
 	ACLs      []*acl.ACL `json:"acls,omitempty"`
+	Deletion  *Deletion  `json:"deletion,omitempty"`
 
 	// WasBound makes an OpDeclareExchange the record of an auto-delete exchange's first binding.
 	// Earlier releases take it for a repeated declaration.
@@ -73,6 +77,11 @@ type Change[L any] struct {
 
 	Batch []*Change[L] `json:"-"` // Encode derives Steps from it
 	Local L            `json:"-"`
+}
+
+// NeedsVHost reports whether the change applies to an existing vhost.
+func (c *Change[L]) NeedsVHost() bool {
+	return c.Op != OpUser && c.Op != OpGlobal && c.Op != OpAddVHost && c.Op != OpRestore && c.Op != OpForget
 }
 
 // Encode returns the body of the change's topology record.
@@ -138,6 +147,7 @@ func Decode[L any](record []byte) (*Change[L], error) {
 	case c.Op == OpVHostMeta && c.Meta == nil,
 		(c.Op == OpPutParameter || c.Op == OpDeleteParameter) && c.Parameter == nil,
 		c.Op == OpExtendTopic && c.Topic == nil,
+		(c.Op == OpKeep || c.Op == OpRestore || c.Op == OpForget) && c.Deletion == nil,
 		slices.Contains(c.ACLs, nil):
 		return nil, fmt.Errorf("topology record '%s' without its content", c.Op)
 	}

@@ -40,6 +40,8 @@ type Snapshot struct {
 	NonDurableExchanges []ExchangeDef
 	// BoundExchanges has the vhost and name of each auto-delete exchange that has had a binding.
 	BoundExchanges [][2]string
+	// Deleted has the objects in the trash. Its type is internal to FireMQ.
+	Deleted []Deleted
 
 	// Warnings describe the unsupported contents of a document. Recovery logs them.
 	Warnings []string

@@ -87,3 +87,37 @@ func UserChanges(users *auth.Store, names []string) map[string]*UserChange {
 func (u *UserChange) Defs() *UserDefs {
 	return &UserDefs{[]auth.User{u.User}, u.Permissions, u.Topics, u.Reviewed}
 }
+
+// GrantsIn copies the permissions of one vhost.
+func GrantsIn(users *auth.Store, vhost string) Grants {
+	all := Grants{users.Permissions(), users.TopicPermissions(), users.ReviewedGrants()}
+	return all.filter(func(_, in string) bool { return in == vhost })
+}
+
+// Restore gives the permissions back to the users that exist.
+func (g *Grants) Restore(users *auth.Store) error {
+	left := g.filter(func(user, _ string) bool {
+		_, exists := users.User(user)
+		return exists
+	})
+	return ImportUsers(users, &UserDefs{Permissions: left.Permissions, Topics: left.TopicPermissions, Reviewed: left.Reviewed})
+}
+
+func (g *Grants) filter(keep func(user, vhost string) bool) (kept Grants) {
+	for _, p := range g.Permissions {
+		if keep(p.User, p.VHost) {
+			kept.Permissions = append(kept.Permissions, p)
+		}
+	}
+	for _, p := range g.TopicPermissions {
+		if keep(p.User, p.VHost) {
+			kept.TopicPermissions = append(kept.TopicPermissions, p)
+		}
+	}
+	for _, p := range g.Reviewed {
+		if keep(p.User, p.VHost) {
+			kept.Reviewed = append(kept.Reviewed, p)
+		}
+	}
+	return kept
+}

@@ -37,6 +37,13 @@ func (r *Records) Restore(q *queue.Queue) {
 	}
 }
 
+// Reopen makes all records count as recovered, when their vhost returns from the trash.
+func (r *Records) Reopen() {
+	for id := range r.entries {
+		r.recovered = max(r.recovered, id)
+	}
+}
+
 // IsNew reports whether an ID was assigned after recovery. It needs no lock.
 func (r *Records) IsNew(id RecordID) bool { return id > r.recovered }
 

@@ -38,6 +38,7 @@ type Config struct {
 	SegmentAge   int64           // ms after its first message at which a segment is closed; 0: never
 	Compaction   *Compaction     // nil: off
 	Local        *LocalRetention // nil: no further segment is offloaded
+	Suspended    bool            // Kafka clients find it deleted, but their transactions can still end
 	// OnChange is called under the log's lock when the number of messages may have changed. It may
 	// be nil.
 	OnChange func()
@@ -154,6 +155,9 @@ func (l *Log) Configure(c Config) {
 	defer l.mu.Unlock()
 	l.config = c
 	c.reportChange()
+	if c.Suspended {
+		l.wakeReaders()
+	}
 	l.set.unswept.add(l)
 	l.measure()
 	if !l.described {

@@ -146,7 +146,7 @@ func (l *Log) expireProducers(now int64) {
 func (l *Log) AppendKafka(b *kafka.Checked, now int64) (offset uint64, duplicate bool, e *kafka.Error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.closed {
+	if l.closed || l.config.Suspended {
 		return 0, false, kafka.Errorf(kafka.UnknownTopicOrPartition, "the stream is deleted")
 	}
 	original, e := l.producers.check(b.Batch, l.gaps)

@@ -221,7 +221,7 @@ func (r *Reader) advance() (more bool, err error) {
 	l := r.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if r.exact && l.deleted {
+	if r.exact && (l.deleted || l.config.Suspended) {
 		return false, ErrDeleted
 	}
 	if stable := l.committed.stable(); r.blocked > stable {

@@ -76,10 +76,19 @@ func (s *Stream) Settings() *Settings { return s.settings.Load() }
 // Configure applies new arguments or policies. Each new segment stores definition, from which
 // recovery can declare the stream again. Calls must not overlap.
 func (s *Stream) Configure(d Declaration, definition []byte) {
+	if s.Removed() { // its log may be suspended, or belong to a restored stream
+		return
+	}
 	n, c := s.resolve(d)
 	c.Definition = definition
 	s.settings.Store(n)
 	s.Log.Configure(c)
+}
+
+// Suspend is MarkRemoved for a stream that keeps its log. It ends retention, compaction and offloading.
+func (s *Stream) Suspend(definition []byte) {
+	s.MarkRemoved()
+	s.Log.Configure(stream.Config{Definition: definition, MaxBytes: -1, Suspended: true})
 }
 
 // Preview returns the settings under other policies, and how many messages retention would remove.

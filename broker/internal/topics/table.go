@@ -87,11 +87,14 @@ func (t *Table[S]) Lists() (copies []Def) {
 }
 
 // Of returns the names of the topics that can have a stream as a partition.
-func (t *Table[S]) Of(stream string) (names []string) {
+func (t *Table[S]) Of(stream string) []string { return append(t.Listing(stream), stream) }
+
+// Listing returns the names of the stored lists that have a stream.
+func (t *Table[S]) Listing(stream string) (names []string) {
 	for _, topic := range t.partitionOf[stream] {
 		names = append(names, topic.Name)
 	}
-	return append(names, stream)
+	return names
 }
 
 // FirstStream returns the ID of the first partition that has a stream, or 0.
