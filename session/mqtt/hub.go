@@ -75,6 +75,7 @@ func Open(b *broker.Broker, o HubOptions) (*Hub, error) {
 	}
 	h.sweep()
 	b.CountRetainedWith(h.countRetained)
+	b.LoadRestoredWith("MQTT", h.loadRestored)
 	return h, nil
 }
 
@@ -90,6 +91,17 @@ func (h *Hub) load() error {
 		}
 	}
 	return nil
+}
+
+// loadRestored shares the vhost only afterwards, because vhost.load works without vhost.mu.
+func (h *Hub) loadRestored(name string, state broker.State) error {
+	v := h.newVHost(name, state)
+	err := v.load()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.vhosts[state] = v
+	h.setTimer(monotonic.Millis())
+	return err
 }
 
 // Close stops the expiry of sessions and the publishing of delayed wills.
@@ -134,12 +146,17 @@ func (h *Hub) vhost(name string, state broker.State) *vhost {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.vhosts[state] == nil {
-		h.vhosts[state] = &vhost{hub: h, name: name, state: state, online: map[*client]struct{}{}}
-		h.vhosts[state].retained.total = &h.retainedBytes
-		h.vhosts[state].subscriptionMemory.total = &h.subscriptionMemory
+		h.vhosts[state] = h.newVHost(name, state)
 		h.setTimer(monotonic.Millis() + idleSweep)
 	}
 	return h.vhosts[state]
+}
+
+func (h *Hub) newVHost(name string, state broker.State) *vhost {
+	v := &vhost{hub: h, name: name, state: state, online: map[*client]struct{}{}}
+	v.retained.total = &h.retainedBytes
+	v.subscriptionMemory.total = &h.subscriptionMemory
+	return v
 }
 
 // liveVHosts returns the vhosts that exist, and forgets the others.

@@ -41,6 +41,7 @@ func withFixture(t *testing.T, test func(*fixture)) {
 		b, _, err := broker.Open(broker.Options{
 			Start: broker.Snapshot{VHosts: []string{"/"}}, FS: vfs.NewMem(), JournalDir: "/journal",
 			Codecs: map[message.Encoding]message.Codec{message.AMQP: amqp.PropertyCodec{}},
+			Trash:  broker.TrashOptions{Enabled: func() bool { return true }},
 		})
 		if err != nil || testuser.AddGuest(b) != nil {
 			t.Fatal(err)

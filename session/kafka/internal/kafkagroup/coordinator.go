@@ -58,6 +58,13 @@ func Open(b *broker.Broker, log *slog.Logger, initialDelay time.Duration, limits
 		}
 	}
 	h.endOrphans()
+	b.LoadRestoredWith(broker.ProtocolKafka, func(name string, state broker.State) error {
+		if err := h.Coordinator(name, state).load(); err != nil {
+			return err
+		}
+		h.endOrphans() // the trash may have evicted the records before the streams
+		return nil
+	})
 	b.CountGroupMembersWith(h.membersOf)
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -86,6 +93,7 @@ func (h *Hub) Coordinator(vhost string, state broker.State) *Coordinator {
 		h.vhosts[state] = &Coordinator{
 			hub: h, vhost: vhost, state: state,
 			groups: map[string]*group{}, changed: map[*group]struct{}{}, settings: map[string]storedSettings{},
+			parked: parkedOffsets{byStream: map[uint64]map[groupPartition]*offset{}},
 		}
 		h.vhosts[state].transactions.init()
 	}
@@ -135,6 +143,7 @@ type Coordinator struct {
 
 	transactions transactions
 	topic        offsetsTopic
+	parked       parkedOffsets
 
 	// See sweep.
 	changed    map[*group]struct{}
@@ -195,11 +204,13 @@ func (c *Coordinator) Delete(id string) (code int16) {
 	}
 	if code == 0 {
 		c.remove(c.groups[id])
+		c.deleteParked(id)
 	}
 	return code
 }
 
 func (c *Coordinator) checkEmpty(id string) (code int16) {
+	c.unpark()
 	switch g := c.groups[id]; {
 	case g == nil:
 		return kafka.GroupIDNotFound

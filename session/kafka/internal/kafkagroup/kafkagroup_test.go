@@ -42,6 +42,7 @@ type scene struct {
 	saved   broker.Snapshot
 	limits  Limits
 	rules   broker.Rules
+	trash   broker.TrashOptions
 	format  int // that all nodes of a cluster read; 0 for the newest
 
 	stopping chan struct{}
@@ -94,6 +95,7 @@ func (s *scene) start() {
 	}}
 	s.broker, _, err = broker.Open(broker.Options{
 		FS: sharedFS{fs, cmp.Or(s.format, math.MaxInt)}, JournalDir: s.journal, Start: s.saved, Codecs: codecs, Rules: s.rules,
+		Trash: s.trash,
 	})
 	s.check(err)
 	hub, err := Open(s.broker, slog.New(slog.DiscardHandler), InitialDelay, s.limits)

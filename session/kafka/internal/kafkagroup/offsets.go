@@ -69,18 +69,25 @@ func (g *group) setOffset(p Partition, o *offset) {
 }
 
 func (g *group) deleteOffset(p Partition) {
-	if o := g.offsets[p]; o != nil {
-		g.c.forget(o.record)
-		g.account(-o.memory())
-		delete(g.offsets, p)
-		g.logTombstone(p)
+	if g.offsets[p] != nil {
+		g.c.forget(g.takeOffset(p).record)
 	}
+}
+
+// takeOffset removes an existing offset, but not its record.
+func (g *group) takeOffset(p Partition) *offset {
+	o := g.offsets[p]
+	g.account(-o.memory())
+	delete(g.offsets, p)
+	g.logTombstone(p)
+	return o
 }
 
 // Commit stores the offsets on behalf of the sender of r, and returns an error code for each.
 func (c *Coordinator) Commit(r *kmsg.OffsetCommitRequest, offsets []Offset) (codes []int16) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.unpark()
 	refusal := c.checkCommit(r, offsets)
 	g := c.groups[r.Group]
 	for i := range offsets {
@@ -132,6 +139,7 @@ func (c *Coordinator) commit(id string, o *Offset) (code int16) {
 	if len(o.Metadata) > maxMetadata {
 		return kafka.OffsetMetadataTooLarge
 	}
+	c.groups[id].retireOffset(o.Partition)
 	stored := newOffset(o)
 	growth := stored.memory() + len(id)
 	if g := c.groups[id]; g != nil && g.offsets[o.Partition] != nil {
@@ -176,6 +184,7 @@ func (c *Coordinator) CheckFetch(q *kmsg.OffsetFetchRequestGroup) (code int16) {
 func (c *Coordinator) Offset(id string, p Partition) (_ Offset, exists bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.unpark()
 	g := c.groups[id]
 	if g == nil || g.offsets[p] == nil || g.offsets[p].void() {
 		return Offset{Unstable: c.isUnstable(id, p)}, false
@@ -187,6 +196,7 @@ func (c *Coordinator) Offset(id string, p Partition) (_ Offset, exists bool) {
 func (c *Coordinator) AppendOffsets(list []Offset, id string) []Offset {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.unpark()
 	g := c.groups[id]
 	if g == nil {
 		return list
@@ -212,6 +222,7 @@ func (c *Coordinator) Offsets(id string) []Offset {
 func (c *Coordinator) DeleteOffsets(id string, partitions []Partition) (code int16, codes []int16) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.unpark()
 	g := c.groups[id]
 	if g == nil {
 		return kafka.GroupIDNotFound, nil

@@ -99,6 +99,7 @@ func (c *Coordinator) startLog() {
 // refreshLog releases the lock at times. Changes log themselves meanwhile, and a loop over a map skips
 // deleted entries, so the last record of each key is current.
 func (c *Coordinator) refreshLog() {
+	c.unpark()
 	t := &c.topic
 	if deletions := c.state.StreamDeletions(); !t.filled || deletions != t.deletions {
 		t.deletions = deletions
@@ -115,7 +116,7 @@ func (c *Coordinator) refreshLog() {
 	}
 }
 
-// refreshLog deletes the offsets of deleted streams, whose tombstones would otherwise wait for a sweep.
+// refreshLog retires the offsets of deleted streams, whose tombstones would otherwise wait for a sweep.
 func (g *group) refreshLog(fill bool) {
 	if fill {
 		g.membersChanged()
@@ -123,7 +124,7 @@ func (g *group) refreshLog(fill bool) {
 	visited := 0
 	for p, o := range g.offsets {
 		if o.void() {
-			g.deleteOffset(p)
+			g.retireOffset(p)
 		} else if fill {
 			g.logOffset(p, o, g.lastUsed)
 		}

@@ -158,17 +158,28 @@ func (c *Coordinator) load() error {
 	return nil
 }
 
-// restore applies records oldest first.
-func (c *Coordinator) restore(r *record, id broker.RecordID) {
+func (c *Coordinator) restoreGroup(r *record) *group {
 	g := c.create(r.Group)
 	g.lastUsed, g.usedAt = r.Time, time.Time{}
 	c.byUse.MoveToBack(g.use)
+	return g
+}
+
+// restore applies records oldest first.
+func (c *Coordinator) restore(r *record, id broker.RecordID) {
 	if r.Kind == kindOffset {
 		p, o := c.restoreOffset(r)
 		o.record = id
+		if o.void() {
+			c.park(groupPartition{r.Group, p}, o)
+			return
+		}
+		g := c.restoreGroup(r)
+		g.deleteOffset(p) // a parked offset and its successor are not replaced atomically
 		g.setOffset(p, o)
 		return
 	}
+	g := c.restoreGroup(r)
 	if r.Consumer != nil && len(g.members) > 0 {
 		if r.Consumer.Classic != nil { // a crash has interrupted an upgrade, so other members may be missing
 			c.forget(id)

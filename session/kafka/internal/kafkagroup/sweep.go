@@ -33,6 +33,9 @@ func (c *Coordinator) sweep(now int64, mono time.Time) int {
 func (c *Coordinator) dueGroups(now int64) []*group {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if !c.closed {
+		c.sweepParked()
+	}
 	deletions := c.state.StreamDeletions()
 	if deletions == c.deletions && now <= c.nextExpiry {
 		return slices.Collect(maps.Keys(c.changed))
@@ -44,10 +47,8 @@ func (c *Coordinator) dueGroups(now int64) []*group {
 // sweep lets offsets expire only if both clocks agree, so that a step forward does not delete them.
 func (g *group) sweep(now int64, mono time.Time) {
 	c := g.c
-	for p, o := range g.offsets {
-		if o.void() {
-			g.deleteOffset(p)
-		}
+	for p := range g.offsets {
+		g.retireOffset(p)
 	}
 	g.changed = false
 	delete(c.changed, g)

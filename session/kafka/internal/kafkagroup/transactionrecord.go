@@ -111,13 +111,15 @@ func (t *transaction) end(commit bool, next transactionState) *kafka.Error {
 	}
 	var committed []groupPartition
 	for key, o := range t.offsets {
-		if !commit || o.void() || c.superseded(key, o) {
+		gone := o.void() && c.state.StreamByID(o.streamID) == nil
+		if !commit || gone || c.superseded(key, o) {
 			continue
 		}
+		c.groups[key.group].retireOffset(key.Partition)
 		stored := o.stored(key.Partition)
 		stored.Group, stored.Time = key.group, next.lastUsed
 		committed, change.Add = append(committed, key), append(change.Add, encodeRecord(stored))
-		if g := c.groups[key.group]; g != nil && g.offsets[key.Partition] != nil {
+		if g := c.groups[key.group]; g != nil && g.offsets[key.Partition] != nil && !o.void() {
 			change.Drop = append(change.Drop, g.offsets[key.Partition].record)
 		}
 	}
@@ -131,7 +133,12 @@ func (t *transaction) end(commit bool, next transactionState) *kafka.Error {
 		o, g := t.offsets[key], c.create(key.group)
 		o.record = records[1+i]
 		g.touch()
-		g.setOffset(key.Partition, o)
+		if o.void() {
+			g.retireOffset(key.Partition)
+			c.park(key, o)
+		} else {
+			g.setOffset(key.Partition, o)
+		}
 	}
 	t.timer.Stop()
 	t.apply(next, records[0])
@@ -201,7 +208,7 @@ func (c *Coordinator) restoreTransaction(encoded []byte, id broker.RecordID) err
 
 func (c *Coordinator) restoreContent(s *transactionState, r *transactionRecord) {
 	for _, p := range r.Partitions {
-		if q := c.findStream(p.Stream, p.StreamID); q != nil {
+		if q := c.state.StreamByID(p.StreamID); q != nil { // one in the trash gets its marker too
 			s.partitions[q] = Partition{p.Topic, p.Partition}
 		}
 	}
@@ -236,13 +243,18 @@ func (h *Hub) AbortRestored(restoredAt int64) {
 // damage leaves one, and it would stop the stream's committed readers for ever.
 func (h *Hub) endOrphans() {
 	h.broker.OpenKafkaTransactions(func(vhost string, q *broker.Queue, producer int64) {
-		state, _ := h.broker.State(vhost)
+		state, exists := h.broker.State(vhost)
+		if !exists {
+			return
+		}
 		c := h.Coordinator(vhost, state)
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if t := c.transactions.open[producer]; t != nil {
-			if _, added := t.partitions[q]; added {
-				return
+			for added := range t.partitions {
+				if added.Stream().ID() == q.Stream().ID() { // a restored stream is another Queue
+					return
+				}
 			}
 		}
 		if !q.Stream().HasOpenTransaction(producer) { // it has just timed out

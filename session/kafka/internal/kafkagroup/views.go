@@ -37,6 +37,7 @@ func (g *group) view() Group {
 func (c *Coordinator) Group(id string) Group {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.unpark()
 	if g := c.groups[id]; g != nil {
 		return g.view()
 	}
@@ -46,6 +47,7 @@ func (c *Coordinator) Group(id string) Group {
 // Groups lists the groups by name. It takes the lock for one group at a time.
 func (c *Coordinator) Groups() []Group {
 	c.mu.Lock()
+	c.unpark()
 	ids := slices.AppendSeq(make([]string, 0, len(c.groups)), maps.Keys(c.groups))
 	c.mu.Unlock()
 	slices.Sort(ids)
