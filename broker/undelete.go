@@ -373,13 +373,11 @@ func (tr *Trash) redeclareVHost(name string, id uint64, r *Review, result *Trash
 		b.log.Error("cannot load the protocol state of a restored vhost; check the disk and restart the broker", "vhost", name, "error", err)
 		result.note("Its MQTT sessions or Kafka groups cannot be read; check the disk and restart the broker.")
 	}
-	b.connMu.Lock()
-	v.gone = false
-	b.connMu.Unlock()
+	b.setGone(v, false)
 	return o, e
 }
 
-// redeclareVHost takes the topology lock. It returns the vhost if it has created one. That admits no
+// redeclareVHost takes the topology lock. It returns the vhost if it has restored one. That admits no
 // client yet, because the protocols must load its state first.
 func (t *topology) redeclareVHost(o *keptObject, approve func() *Error) (*VHost, *Error) {
 	t.Lock()
@@ -387,11 +385,15 @@ func (t *topology) redeclareVHost(o *keptObject, approve func() *Error) (*VHost,
 	if _, exists := t.deleted.Get(o.ID); !exists {
 		return nil, noDeletedVHost(o.Name)
 	}
-	if t.vhosts[o.Name] != nil {
+	present := t.vhosts[o.Name]
+	if present != nil && !t.isBlank(present) {
 		return nil, refuse(PreconditionFailed, "cannot restore vhost '%s': a vhost has that name; delete it, and then restore with --id %d", o.Name, o.ID)
 	}
 	visible := slices.DeleteFunc(slices.Clone(o.Defs.Queues), func(d QueueDef) bool { return isHidden(d.Name) })
-	e := t.b.CheckVHostLimit(o.Name, len(t.vhosts)+1)
+	var e *Error
+	if present == nil {
+		e = t.b.CheckVHostLimit(o.Name, len(t.vhosts)+1)
+	}
 	if len(visible) > 0 {
 		e = cmp.Or(e, t.b.roomForQueues(&VHost{name: o.Name}, visible[0].Name, len(visible)))
 	}
@@ -405,9 +407,28 @@ func (t *topology) redeclareVHost(o *keptObject, approve func() *Error) (*VHost,
 	e = t.redeclare(o, o.Defs)
 	v := t.vhosts[o.Name]
 	if v != nil {
-		v.gone = true // it is not shared yet
+		t.b.setGone(v, true)
 	}
 	return v, e
+}
+
+// isBlank reports whether a vhost has no contents, users or clients, like the default vhost that a start
+// creates after the deletion of the last one.
+func (t *topology) isBlank(v *VHost) bool {
+	t.b.connMu.Lock()
+	clients := v.conns
+	t.b.connMu.Unlock()
+	trashed := t.deleted.List(func(o *deleted.Object) bool { return o.VHost == v.name && !o.Sealed() })
+	if clients+len(trashed)+len(v.queues)+len(v.hidden)+len(v.limits)+v.acls.Len() > 0 {
+		return false
+	}
+	for name := range v.exchanges {
+		if !isPredeclared(name) && name != EventExchange {
+			return false
+		}
+	}
+	d := t.vhostDeclarations(v)
+	return len(d.Bindings)+len(d.Policies)+len(d.Parameters)+len(d.Permissions)+len(d.TopicPermissions) == 0
 }
 
 // noteLosses names the parts of a vhost that return without their contents.

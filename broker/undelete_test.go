@@ -485,6 +485,18 @@ func TestDeletedVHostReturns(t *testing.T) {
 	})
 }
 
+func TestDeletedVHostReplacesTheDefaultOfAStart(t *testing.T) {
+	n := newDirNode(t)
+	n.furnish()
+	n.ok(n.b.DeleteVHost("other"))
+	n.ok(n.b.DeleteVHost("/"))
+	n.reopen(func() {})
+	n.same("vhosts", n.b.VHosts(), "[/]")
+	n.undeleteVHost(0)
+	n.kill()
+	n.expectFurnished()
+}
+
 func TestDeletedObjectsLeaveNothingBehind(t *testing.T) {
 	for name, remove := range map[string]func(*dirNode){
 		"time": func(n *dirNode) {
