@@ -74,6 +74,11 @@ type Label struct {
 	By            string // the user; "" if the removal was automatic
 }
 
+// PushedOut reports whether a length limit or a TTL has dropped the messages, but not as a routine.
+func (l Label) PushedOut() bool {
+	return l.Rank == Incidental && (l.Reason == MaxLength || l.Reason == Expired)
+}
+
 // Entry is one row of the trash: the messages of one source with one label, or a deleted object.
 type Entry struct {
 	Label
