@@ -51,6 +51,8 @@ var accessBodies = map[string]object{
 	"PUT /vhost-limits/{vhost}/{limit}":                        {"value": 100},
 	"PUT /user-limits/{user}/{limit}":                          {"value": 100},
 	"POST /mqtt/retained/{vhost}/delete":                       {"topic_filter": "#"},
+	"POST /trash/{vhost}/restore":                              {"source": "q"},
+	"POST /trash/{vhost}/empty":                                {"source": "q"},
 	"PUT /cluster-name":                                        {"name": "c"},
 	"PUT /nodes/{node}/limits":                                 {"disk_free": "1"},
 	"PUT /log-level":                                           {"level": "info"},

@@ -120,7 +120,7 @@ func (r *request) browse(in *ops.BrowseQuery, stream bool) (*broker.Browse, *get
 func (g *getter) browsed(c *broker.Conn, m *broker.Browsed, now int64) (api.Browsed, error) {
 	v := api.Browsed{
 		Sequence: m.Seq, State: m.Stage.String(), PayloadBytes: m.Size, Redelivered: m.Redelivered, DeliveryCount: m.Deliveries,
-		PayloadEncoding: "string", Properties: noArguments,
+		PayloadEncoding: "string", Properties: noArguments, Removal: g.removal,
 	}
 	if m.Since != 0 {
 		age := max(now-m.Since, 0)

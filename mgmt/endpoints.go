@@ -94,6 +94,14 @@ func operations() []operation {
 		bind(&ops.GetQueueInventory, getQueueInventory),
 		bind(&ops.GetExchangeInventory, getExchangeInventory),
 
+		bindInput(&ops.ListTrash, listTrash),
+		bindInput(&ops.ListVHostTrash, listTrash),
+		bindInput(&ops.BrowseTrash, browseTrash),
+		bindInput(&ops.RestoreTrash, restoreTrash),
+		bindInput(&ops.EmptyTrash, emptyTrash),
+		bindInput(&ops.RestoreVHost, restoreVHost),
+		bindInput(&ops.EmptyVHost, emptyVHost),
+
 		bind(&ops.ListStreamConnections, listStreamConnections),
 		bind(&ops.ListVHostStreamConnections, listStreamConnections),
 		bind(&ops.GetStreamConnection, getConnection),

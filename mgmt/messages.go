@@ -256,6 +256,8 @@ type getter struct {
 	base64          bool
 	noAck, requeue  bool
 	failed          bool // the requeue counts as a failed delivery
+
+	removal *api.Removal // of the current message, while the trash is browsed
 }
 
 func getterOf(in *ops.Fetch) (g getter, err error) {

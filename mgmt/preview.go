@@ -25,7 +25,10 @@ func withPreviews(list []operation) []operation {
 // prepareReview sets r.review if the request is destructive.
 func (r *request) prepareReview() error {
 	if r.op.Destructive {
-		r.review = &broker.Review{DryRun: r.op.IsPreview()}
+		r.review = &broker.Review{DryRun: r.op.IsPreview(), By: r.user.Name}
+		if err := r.readPermanent(); err != nil {
+			return err
+		}
 	}
 	// Other unknown parameters are ignored, as in RabbitMQ. The sender of these expects a protection.
 	for _, name := range [...]string{"max_lost", "dry_run", "dry-run"} {
@@ -48,9 +51,12 @@ func (r *request) isPreview() bool { return r.review != nil && r.review.DryRun }
 
 // handleReviewed runs the handler, and replaces its response if the review has stopped the action.
 func (r *request) handleReviewed() error {
+	if r.review == nil {
+		return r.op.handle(r)
+	}
+	before := r.markTrash()
 	err := r.op.handle(r)
 	switch {
-	case r.review == nil:
 	case r.review.Stopped && r.review.Exceeded():
 		reason := r.review.Approve().Text
 		return failed(ops.WouldLoseMessages, fasthttp.StatusConflict, "conflict", reason).because(reason)
@@ -62,6 +68,12 @@ func (r *request) handleReviewed() error {
 		r.Response.Header.Set(api.LostHeader, strconv.Itoa(r.review.Lost))
 		r.auditDetails = append(r.auditDetails, "messages_lost", r.review.Lost)
 	}
+	if r.review.Permanent {
+		r.auditDetails = append(r.auditDetails, "permanent", true)
+	}
+	if err == nil {
+		r.offerUndo(before)
+	}
 	return err
 }
 
@@ -69,6 +81,7 @@ func (r *request) showPreview() error {
 	effects, omitted := r.review.Effects()
 	p := &r.preview
 	p.Lost, p.AtRisk, p.Omitted = r.review.Lost, r.review.AtRisk, omitted
+	p.Undo, _ = r.reviewedUndo()
 	p.Effects = make([]api.Effect, len(effects))
 	for i, e := range effects {
 		p.Effects[i] = api.Effect{

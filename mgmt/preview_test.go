@@ -98,7 +98,9 @@ var destructiveActions = []struct {
 }
 
 func TestPreviewsAndExceededLimitsChangeNothing(t *testing.T) {
-	previews := slices.DeleteFunc(mgmt.AllEndpoints(), func(e mgmt.Endpoint) bool { return !strings.HasPrefix(e.Path, api.PreviewPrefix) })
+	previews := slices.DeleteFunc(mgmt.AllEndpoints(), func(e mgmt.Endpoint) bool {
+		return !strings.HasPrefix(e.Path, api.PreviewPrefix) || strings.Contains(e.Path, "/trash/") // see trash_test.go
+	})
 	if len(previews) != len(destructiveActions) {
 		t.Errorf("each of these needs a row in destructiveActions: %v", previews)
 	}

@@ -23,6 +23,8 @@ const (
 	previewTime = 20 * time.Second
 )
 
+var errMaxLostOfTransfer = badRequestf(`%s does not apply to an action on messages: use "selection" and "limit"`, api.MaxLostParameter)
+
 // transferTo returns the handler that copies or moves messages.
 func transferTo(deed broker.Deed) func(*request, input[ops.Transfer]) error {
 	return func(r *request, input input[ops.Transfer]) error {
@@ -59,13 +61,24 @@ func decodeTransfer[In any](r *request, input input[In]) (*In, error) {
 		return nil, err
 	}
 	if r.review.MaxLost != nil {
-		return nil, badRequestf(`%s does not apply to an action on messages: use "selection" and "limit"`, api.MaxLostParameter)
+		return nil, errMaxLostOfTransfer
 	}
 	return input.decode()
 }
 
-// transfer executes a on the selected messages. Without allowDrops, the broker's setting applies.
+// transfer executes a on the selected messages.
 func (r *request) transfer(a *broker.Transfer, in *ops.MessageSelection, allowDrops *bool) error {
+	if err := r.prepareTransfer(a, in, allowDrops); err != nil {
+		return err
+	}
+	return r.act(func(c *broker.Conn) error {
+		done, e := c.Transfer(a)
+		return r.transferred(&done, nil, e, ops.DestinationNotFound)
+	})
+}
+
+// prepareTransfer completes a. Without allowDrops, the broker's setting applies.
+func (r *request) prepareTransfer(a *broker.Transfer, in *ops.MessageSelection, allowDrops *bool) error {
 	if in.Limit < 1 || in.Limit > maxTransfer && !r.isPreview() {
 		return badRequestf("limit must be a number from 1 to %d", maxTransfer)
 	}
@@ -80,30 +93,29 @@ func (r *request) transfer(a *broker.Transfer, in *ops.MessageSelection, allowDr
 		a.AllowDrops = *allowDrops
 		a.ForbidDrops = !*allowDrops
 	}
-	if err := readSelection(in, a); err != nil {
-		return err
-	}
-	return r.act(func(c *broker.Conn) error {
-		done, e := c.Transfer(a)
-		if r.review.Stopped {
-			r.preview.Transfer = transferredOf(&done, done.Reason)
-			return nil
-		}
-		if e != nil && done.Done == 0 {
-			return refusal(e).ifMissing(ops.DestinationNotFound)
-		}
-		r.auditDetails = []any{"selected_by", selectedBy(r.parsed), "messages", done.Done}
-		if done.Dropped > 0 {
-			r.auditDetails = append(r.auditDetails, "dropped", done.Dropped)
-		}
-		return r.ok(transferredOf(&done, cmp.Or(e, done.Reason)))
-	})
+	return readSelection(in, a)
 }
 
-func transferredOf(done *broker.Transferred, reason *broker.Error) *api.Transferred {
+// transferred responds with the result. An error after a partial success is a part of that result.
+func (r *request) transferred(done *broker.Transferred, restored *api.Restored, e *broker.Error, ifMissing ops.Code) error {
+	r.preview.Transfer = transferredOf(done, restored, done.Reason) // offerUndo reads it too
+	if r.review.Stopped {
+		return nil
+	}
+	if e != nil && done.Done == 0 && (restored == nil || r.isPreview()) {
+		return refusal(e).ifMissing(ifMissing)
+	}
+	r.auditDetails = []any{"selected_by", selectedBy(r.parsed), "messages", done.Done}
+	if done.Dropped > 0 {
+		r.auditDetails = append(r.auditDetails, "dropped", done.Dropped)
+	}
+	return r.ok(transferredOf(done, restored, cmp.Or(e, done.Reason)))
+}
+
+func transferredOf(done *broker.Transferred, restored *api.Restored, reason *broker.Error) *api.Transferred {
 	v := &api.Transferred{
 		Done: done.Done, Failed: done.Failed, Dropped: done.Dropped, Scanned: done.Scanned,
-		More: done.More, Cursor: done.Next.String(), Selection: done.Selection.String(),
+		More: done.More, Cursor: done.Next.String(), Selection: done.Selection.String(), Restored: restored,
 	}
 	if reason != nil {
 		v.Reason = reason.Text

@@ -77,5 +77,6 @@ var (
 	ProfileNotFound         = code("profile_not_found", "There is no such profile.")
 	DestinationNotFound     = code("destination_not_found", "The destination of a new binding, a copy or a move does not exist.")
 	MessageNotFound         = code("message_not_found", "The message has left its place.")
+	NotInTrash              = code("not_in_trash", "The trash has no such entry, or the destination of a restore does not exist.")
 	NotFound                = code("not_found", "An object was deleted during the request.")
 )

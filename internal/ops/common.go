@@ -10,6 +10,7 @@ const (
 	OptIn                         // OptInQuery
 	Rates                         // RateQuery
 	QueryLogin                    // LoginQuery
+	Erasure                       // ErasureQuery
 
 	List = Columns | Sorting
 	// Pages makes the response an api.Page if the request has the parameter page.
@@ -28,6 +29,7 @@ type Common struct {
 	RateQuery
 	LoginQuery
 	LossQuery
+	ErasureQuery
 }
 
 // ColumnQuery selects the fields of a response.
@@ -68,6 +70,11 @@ type RateQuery struct {
 // LoginQuery serves a browser's download, which cannot set a header.
 type LoginQuery struct {
 	Auth string `query:"auth" doc:"USER:PASSWORD in base64, instead of the header Authorization"`
+}
+
+// ErasureQuery belongs to the purges and deletions.
+type ErasureQuery struct {
+	Permanent Raw[bool] `query:"permanent" doc:"Bypasses the trash"`
 }
 
 // LossQuery belongs to the destructive operations.

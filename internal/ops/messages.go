@@ -37,7 +37,7 @@ var (
 	}
 	DeleteMessages = Op[MessageSelection, api.Transferred]{
 		ID: "deleteMessages", Route: "POST /queues/{vhost}/{queue}/messages/delete", Access: VHostUser, Added: true,
-		Destructive: true, Strict: true,
+		Destructive: true, Takes: Erasure, Strict: true,
 		Summary: "Delete selected messages", Manual: "#change-messages",
 	}
 	ReplayMessages = Op[Replay, api.Transferred]{
@@ -62,8 +62,8 @@ var (
 	}
 	PurgeExchange = Op[None, None]{
 		ID: "purgeExchange", Route: "DELETE /exchanges/{vhost}/{exchange}/contents", Access: VHostUser, Added: true,
-		Destructive: true,
-		Summary:     "Purge held messages", Manual: "../docs/retries.md#hold-messages-in-the-exchange",
+		Destructive: true, Takes: Erasure,
+		Summary: "Purge held messages", Manual: "../docs/retries.md#hold-messages-in-the-exchange",
 		Details: "It needs the configure permission on the exchange.",
 	}
 )

@@ -28,11 +28,11 @@ var (
 		Summary: "Declare a queue",
 	}
 	DeleteQueue = Op[QueueDeletion, None]{
-		ID: "deleteQueue", Route: "DELETE /queues/{vhost}/{queue}", Access: VHostUser, Destructive: true,
+		ID: "deleteQueue", Route: "DELETE /queues/{vhost}/{queue}", Access: VHostUser, Destructive: true, Takes: Erasure,
 		Summary: "Delete a queue",
 	}
 	PurgeQueue = Op[None, None]{
-		ID: "purgeQueue", Route: "DELETE /queues/{vhost}/{queue}/contents", Access: VHostUser, Destructive: true,
+		ID: "purgeQueue", Route: "DELETE /queues/{vhost}/{queue}/contents", Access: VHostUser, Destructive: true, Takes: Erasure,
 		Summary: "Purge a queue",
 	}
 	PauseQueue = Op[None, None]{

@@ -71,8 +71,8 @@ var (
 	}
 	DeleteSuperStream = Op[None, None]{
 		ID: "deleteSuperStream", Route: "DELETE /stream/super-streams/{vhost}/{name}", Access: VHostUser, Added: true,
-		Destructive: true,
-		Summary:     "Delete a super stream and its partitions",
+		Destructive: true, Takes: Erasure,
+		Summary: "Delete a super stream and its partitions",
 	}
 	GetSuperStreamSettings = Op[None, api.TopicSettings]{
 		ID: "getSuperStreamSettings", Route: "GET /stream/super-streams/{vhost}/{name}/topic-settings",

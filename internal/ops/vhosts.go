@@ -17,7 +17,7 @@ var (
 		Details: "Unlike in RabbitMQ, `\"protected_from_deletion\": true` protects the vhost. False does not remove a protection.",
 	}
 	DeleteVHost = Op[None, None]{
-		ID: "deleteVhost", Route: "DELETE /vhosts/{vhost}", Access: Administrator, Destructive: true,
+		ID: "deleteVhost", Route: "DELETE /vhosts/{vhost}", Access: Administrator, Destructive: true, Takes: Erasure,
 		Summary: "Delete a vhost and its contents",
 	}
 	ProtectVHost = Op[None, None]{

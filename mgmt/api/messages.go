@@ -52,6 +52,7 @@ type Browsed struct {
 	StoredAt        int64          `json:"stored_at,omitempty"` // in a stream, the time of its chunk
 	Unacked         *Unacked       `json:"unacked,omitempty"`
 	Unreadable      bool           `json:"unreadable,omitempty"` // its record on disk is damaged
+	Removal         *Removal       `json:"removal,omitempty"`    // in the trash
 
 	// A stream's message as Kafka consumers see it. The key is encoded like the payload.
 	RecordKey         *string `json:"record_key,omitempty"`
@@ -116,6 +117,8 @@ type Transferred struct {
 	Dropped int `json:"dropped"`
 	// Selection identifies the messages that existed when the action or its preview began.
 	Selection string `json:"selection,omitempty"`
+
+	Restored *Restored `json:"restored,omitempty"`
 }
 
 // PurgedHeader holds the number of removed messages in the response to a purge.

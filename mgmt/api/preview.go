@@ -28,6 +28,7 @@ type Preview struct {
 	AtRisk  int      `json:"messages_at_risk"` // can be lost later; the effects say how
 	Effects []Effect `json:"effects"`          // the largest loss first
 	Omitted int      `json:"effects_omitted"`  // their messages count in Lost
+	Undo    *Undo    `json:"undo,omitempty"`   // nil if the action removes nothing
 
 	// The response that the action would have.
 	Transfer *Transferred      `json:"transfer,omitempty"`

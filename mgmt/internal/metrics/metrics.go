@@ -45,6 +45,7 @@ func (s *Source) writeMetrics(e *exposition, g *Registry) {
 		s.writeReplication(e)
 		s.writeBucket(e)
 		writeOffload(e, s.Bucket.Offload)
+		writeTrash(e, s.Broker.Trash().Stats())
 		s.writeShovels(e, g)
 		s.writeFederation(e, g)
 		s.writeMQTT(e)

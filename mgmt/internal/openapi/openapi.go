@@ -32,6 +32,7 @@ var groups = []struct {
 	{ops.OptIn, reflect.TypeFor[ops.OptInQuery]()},
 	{ops.Rates, reflect.TypeFor[ops.RateQuery]()},
 	{ops.QueryLogin, reflect.TypeFor[ops.LoginQuery]()},
+	{ops.Erasure, reflect.TypeFor[ops.ErasureQuery]()},
 }
 
 // pathNames refines the names in paths that are not arbitrary strings.
