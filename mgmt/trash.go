@@ -11,7 +11,10 @@ import (
 	"github.com/firemq/firemq/mgmt/api"
 )
 
-var errNoTrashSource = badRequest("source is missing: name a queue, stream or topic, or an exchange with held")
+var (
+	errNoTrashSource = badRequest("source is missing: name a queue, stream or topic, or an exchange with held")
+	errNoTrashAge    = badRequest("the trash does not keep the age of a message; select the time of its removal with since and until")
+)
 
 func (r *request) trash() *broker.Trash { return r.s.opt.Broker.Trash() }
 
@@ -77,6 +80,8 @@ func browseTrash(r *request, input input[ops.TrashBrowseQuery]) error {
 		return err
 	case f.Name == "":
 		return errNoTrashSource
+	case in.OlderThan.Present || in.NewerThan.Present:
+		return errNoTrashAge
 	case in.State != nil:
 		return badRequest("removed messages have no state; use removal_reason")
 	}
@@ -105,6 +110,8 @@ func restoreTrash(r *request, input input[ops.TrashRestore]) error {
 		return err
 	case f.Name == "":
 		return errNoTrashSource
+	case in.Filter != nil && (in.Filter.OlderThan.Present || in.Filter.NewerThan.Present):
+		return errNoTrashAge
 	case in.To != nil && *in.To == "":
 		return badRequest("to is empty: name a queue, or omit it to restore to the source")
 	case r.review.MaxLost != nil:
@@ -131,6 +138,9 @@ func restoreVHost(r *request, input input[ops.DeletedVHost]) error {
 		return errMaxLostOfTransfer
 	}
 	done, e := r.trash().RestoreVHost(r.vars["vhost"], id, r.review)
+	if r.review.Stopped { // a vhost without messages has something to restore too
+		done.Objects = []broker.Object{{Kind: "vhost", VHost: r.vars["vhost"], Name: r.vars["vhost"]}}
+	}
 	return r.transferred(&done.Transferred, restoredOf(&done), e, ops.NotInTrash)
 }
 
@@ -165,7 +175,6 @@ func emptyVHost(r *request, input input[ops.DeletedVHost]) error {
 	if err != nil {
 		return err
 	}
-	r.review.Permanent = true
 	return r.erased(r.trash().EmptyVHost(r.vars["vhost"], id, r.review))
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 	"unicode"
 	"unicode/utf16"
@@ -57,7 +58,15 @@ func (r *request) reviewedUndo() (_ *api.Undo, id uint64) {
 	if t := r.preview.Transfer; u == nil || t != nil && t.Done == 0 {
 		return nil, 0
 	}
-	return &api.Undo{Possible: u.Possible, Limits: u.Limits, Keep: u.Keep}, u.ID
+	return &api.Undo{Possible: u.Possible, Limits: u.Limits, Keep: r.undoTime()}, u.ID
+}
+
+// undoTime is api.Undo.Keep.
+func (r *request) undoTime() int64 {
+	if stats := r.trash().Stats(); stats.Enabled {
+		return stats.Keep
+	}
+	return 0
 }
 
 // offerUndo sets api.UndoHeader after an action that has removed something.
@@ -85,7 +94,7 @@ func (r *request) offerUndo(before trashMark) {
 	}
 }
 
-const onlyMessagesReturn = "A restore returns only the messages. First correct the setting that drops them."
+const onlyMessagesReturn = "A restore returns only the messages. First correct the cause of their loss."
 
 // addPredictedSteps sets no end, because these messages can leave long after the action.
 func (r *request) addPredictedSteps(u *api.Undo, before trashMark) {
@@ -102,9 +111,10 @@ func (r *request) addPredictedSteps(u *api.Undo, before trashMark) {
 // observedUndo finds the messages that an action has pushed into the trash. It needs no forecast, which
 // a move and a change of policies make only on request.
 func (r *request) observedUndo(before trashMark) *api.Undo {
-	u := &api.Undo{Keep: r.trash().Stats().Keep}
+	u := &api.Undo{Keep: r.undoTime()}
 	transfer := r.preview.Transfer
-	if transfer != nil && transfer.Dropped == 0 || r.op.Takes&ops.Erasure != 0 {
+	setsPolicies := strings.Contains(r.path, "policies/") || r.op.Body == ops.DefinitionsBody
+	if !setsPolicies && (transfer == nil || transfer.Dropped == 0) {
 		return nil
 	}
 	var entries []broker.TrashEntry

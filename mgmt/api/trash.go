@@ -7,7 +7,7 @@ const UndoHeader = "FireMQ-Undo"
 type Undo struct {
 	Possible bool     `json:"possible"` // at least in part
 	Limits   []string `json:"limits"`   // sentences that say what is not kept, or must be done first
-	Keep     int64    `json:"keep"`     // ms
+	Keep     int64    `json:"keep"`     // ms; 0 if the trash is off
 
 	// A preview has no steps. Omitted counts those that did not fit into the header.
 	Steps   []UndoStep `json:"steps,omitempty"`
