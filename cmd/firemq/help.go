@@ -18,6 +18,7 @@ var sectionTitles = map[string]string{
 	"auth": "Authentication", "ldap": "LDAP backend", "auth_http": "HTTP backend", "oauth": "OAuth 2",
 	"proxy": "Proxies", "stream": "Stream protocol", "kafka": "Kafka", "mqtt": "MQTT", "stomp": "STOMP", "cluster": "Cluster",
 	"network": "Network", "management": "Management API and UI", "queues": "Queues", "bucket": "Continuous backup",
+	"trash": "Trash",
 }
 
 // groupSettingFlags makes root's help list the broker's settings by section.

@@ -43,6 +43,7 @@ var subjects = map[string]ops.Code{
 	"/stream/super-streams/{vhost}/":   ops.SuperStreamNotFound,
 	"/mqtt/sessions/{vhost}/":          ops.SessionNotFound,
 	"/shovels/vhost/":                  ops.ShovelNotFound,
+	"/trash":                           ops.PathNotFound, // every broker with a trash sends codes
 	"/connections/":                    ops.ConnectionNotFound,
 	"/users/":                          ops.UserNotFound,
 	"/user-limits/":                    ops.UserNotFound,

@@ -24,6 +24,7 @@ import (
 	"github.com/firemq/firemq/internal/adminsock"
 	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/mgmt/api"
 )
 
 // ctl is what all verbs share: where the management API is and who asks.
@@ -33,6 +34,8 @@ type ctl struct {
 	data                   string
 	tls                    cli.TLS
 	asJSON, dryRun         bool
+	permanent              bool              // see erasing
+	undo                   *api.Undo         // of the verb's requests so far
 	maxLost                uint              // applies only if the flag is set; see guarded
 	brokerWait             time.Duration     // that a request asks the broker to wait; extends ctlTimeout
 	client                 *apiclient.Client // see connect
@@ -74,7 +77,7 @@ Use --json for machine-readable output.`,
 	})
 	root.AddCommand(slices.Concat(x.showVerbs(), x.topologyVerbs(), x.messageVerbs(), x.browseVerbs(), x.transferVerbs(), x.diagnoseVerbs(), x.userVerbs(), x.policyVerbs(), x.shovelVerbs(), x.federationVerbs(), x.brokerVerbs())...)
 	root.AddCommand(slices.Concat(x.superStreamVerbs(), x.kafkaVerbs(), x.mqttVerbs(), x.topicPermissionVerbs(), x.limitVerbs())...)
-	root.AddCommand(x.backupVerb(), x.bucketVerb(), x.acknowledgeLossesVerb(), x.inventoryVerb())
+	root.AddCommand(x.backupVerb(), x.bucketVerb(), x.acknowledgeLossesVerb(), x.inventoryVerb(), x.trashVerb())
 	return root
 }
 
@@ -117,6 +120,7 @@ func (x *ctl) verb(use, short string, run func(args []string) error) *cobra.Comm
 					return usagef("%s is empty: see %s --help", word, c.CommandPath())
 				}
 			}
+			defer x.printUndo() // also after a partial success
 			return run(args)
 		},
 	}
@@ -205,7 +209,11 @@ func (x *ctl) exchangeContext(ctx context.Context, call ops.Call) ([]byte, http.
 	if err != nil {
 		return nil, nil, err
 	}
+	if x.permanent {
+		call.Common.Permanent = ops.Set(true)
+	}
 	p, responseHeader, err := client.Call(ctx, call)
+	x.noteUndo(responseHeader)
 	return p, responseHeader, x.explain(err, call)
 }
 
@@ -460,6 +468,7 @@ func (x *ctl) brokerVerbs() []*cobra.Command {
 	deleteVHost := x.verb("delete-vhost VHOST", "Delete a vhost and all its queues, exchanges and messages", func(a []string) error {
 		return x.destroy(ops.DeleteVHost.At(a[0]), "vhost %s deleted", printable(a[0]))
 	})
+	x.erasing(deleteVHost)
 	trace := func(on bool, said string) error {
 		return x.report(x.api().ChangeVHost(x.vhost, apiclient.VHostSettings{Tracing: &on}), said, printable(x.vhost))
 	}

@@ -23,9 +23,11 @@ type pick struct {
 	olderThan, newerThan ageFlag
 	regex                bool
 	uses                 []string // see notedValue
+	reasonFlag           string   // the name of that flag, if the verb has another --reason
 }
 
 func (p *pick) flags(c *cobra.Command) {
+	p.reasonFlag = cmp.Or(p.reasonFlag, "reason")
 	f := c.Flags()
 	f.StringVar(&p.body, "body", "", "match bodies that contain this `text`")
 	f.StringVar(&p.key, "key", "", "match this routing key")
@@ -33,12 +35,12 @@ func (p *pick) flags(c *cobra.Command) {
 	f.StringArrayVarP(&p.headers, "header", "H", nil, "match a header by `name=value`, or by name alone; repeatable")
 	f.StringArrayVar(&p.properties, "property", nil, "match a property such as content_type or message_id, as `name=value`; repeatable")
 	f.StringVar(&p.sourceQueue, "source-queue", "", "match messages that were last dead-lettered from this `queue`")
-	f.StringVar(&p.reason, "reason", "", "match dead letters by their last `reason`: rejected, expired, maxlen or delivery_limit")
+	f.StringVar(&p.reason, p.reasonFlag, "", "match dead letters by their last `reason`: rejected, expired, maxlen or delivery_limit")
 	f.Var(&p.olderThan, "older-than", "minimum time in the queue, in seconds or such as 500ms, 12m, 48h or 7d")
 	f.Var(&p.newerThan, "newer-than", "maximum time in the queue")
 	f.BoolVar(&p.regex, "regex", false, "treat the key, body, source queue, reason and values as regular expressions (RE2)")
 	c.PreRunE = func(*cobra.Command, []string) error { return cmp.Or(p.refuseRepeats(), p.checkReason()) }
-	for _, name := range []string{"body", "key", "exchange", "source-queue", "reason", "older-than", "newer-than"} {
+	for _, name := range []string{"body", "key", "exchange", "source-queue", p.reasonFlag, "older-than", "newer-than"} {
 		flag := f.Lookup(name)
 		flag.Value = &notedValue{Value: flag.Value, name: "--" + name, uses: &p.uses}
 		flag.DefValue = ""
@@ -99,7 +101,7 @@ func (p *pick) checkReason() error {
 	if p.reason == "" || p.regex || slices.Contains(known, p.reason) {
 		return nil
 	}
-	return usagef("unknown --reason %q: use one of %s, or add --regex", p.reason, strings.Join(known, ", "))
+	return usagef("unknown --%s %q: use one of %s, or add --regex", p.reasonFlag, p.reason, strings.Join(known, ", "))
 }
 
 // object is the filter as a body of a request has it, or nil if there is no condition.
@@ -121,7 +123,7 @@ func (p *pick) object(c *cobra.Command) *ops.MessageFilter {
 	}
 	f := &ops.MessageFilter{
 		Body: text("body", p.body), RoutingKey: text("key", p.key), Exchange: text("exchange", p.exchange),
-		SourceQueue: text("source-queue", p.sourceQueue), Reason: text("reason", p.reason),
+		SourceQueue: text("source-queue", p.sourceQueue), Reason: text(p.reasonFlag, p.reason),
 		OlderThan: seconds("older-than", p.olderThan), NewerThan: seconds("newer-than", p.newerThan),
 		Headers: conditions(p.headers), Properties: conditions(p.properties), UseRegex: p.regex,
 	}

@@ -16,91 +16,95 @@ import (
 	"github.com/firemq/firemq/mgmt/api"
 )
 
-// browseVerbs look at messages and change nothing.
-func (x *ctl) browseVerbs() []*cobra.Command {
-	var (
-		count, truncate       int
-		state, cursor, offset string
-		recordKey             string
-		p                     pick
-	)
-	// page gets one page; n is how many messages are still wanted.
-	page := func(queue string, q ops.BrowseQuery, n int) (*api.Browse, error) {
+// browser pages through the messages of a queue, a stream or the trash.
+type browser struct {
+	*ctl
+	count, truncate int
+	cursor          string
+}
+
+func (b *browser) flags(c *cobra.Command) {
+	f := c.Flags()
+	f.IntVar(&b.count, "count", 100, "maximum number of messages")
+	f.StringVar(&b.cursor, "cursor", "", "resume from the cursor that a previous call printed")
+	f.IntVar(&b.truncate, "truncate", 200, "maximum payload bytes to show; -1 for all")
+}
+
+// read joins pages until it has --count messages.
+func (b *browser) read(q ops.BrowseQuery, request func(ops.BrowseQuery) ops.Call) (*api.Browse, error) {
+	q.Truncate = &b.truncate
+	q.Cursor = b.cursor
+	all := &api.Browse{Messages: []api.Browsed{}}
+	for {
 		size := 1000
 		if q.Offset.Text() == "last" { // the count also determines the start
 			size = maxPeek
 		}
-		q.Count = min(n, size)
-		answer, err := x.call(ops.BrowseQueue.With(q, x.vhost, queue))
-		if err != nil {
+		q.Count = min(b.count-len(all.Messages), size)
+		var page api.Browse
+		if err := b.api().Read(request(q), &page); err != nil {
 			return nil, err
 		}
-		b := new(api.Browse)
-		if err := apiclient.Decode(answer, b); err != nil {
-			return nil, err
-		}
-		if (q.SourceQueue != nil || q.Reason != nil) && !b.ByCause {
+		if (q.SourceQueue != nil || q.Reason != nil) && !page.ByCause {
 			return nil, errNoCauses
 		}
-		return b, nil
+		all.Messages = append(all.Messages, page.Messages...)
+		all.Scanned += page.Scanned
+		all.Cursor, all.More, all.Selection = page.Cursor, page.More, page.Selection
+		if all.Stream != nil && page.Stream != nil {
+			page.Stream.Gaps = append(all.Stream.Gaps, page.Stream.Gaps...)
+		}
+		all.Stream = page.Stream
+		if !page.More || len(all.Messages) >= b.count {
+			return all, nil
+		}
+		q.Cursor = page.Cursor
+		q.Offset = ops.Raw[string]{}
 	}
+}
+
+// print reports whether it has written a table that reaches the end of a queue.
+func (b *browser) print(q ops.BrowseQuery, request func(ops.BrowseQuery) ops.Call) (atEnd bool, err error) {
+	all, err := b.read(q, request)
+	switch {
+	case err != nil:
+		return false, err
+	case b.asJSON:
+		return false, errors.Join(b.printJSON(all), b.reportGaps(all.Stream))
+	case all.Stream != nil:
+		return false, errors.Join(b.browsedStream(all), b.reportGaps(all.Stream))
+	}
+	err = b.browsed(all.Messages)
+	if all.More {
+		return false, b.report(err, "more with --cursor %s", all.Cursor)
+	}
+	return err == nil, err
+}
+
+// browseVerbs look at messages and change nothing.
+func (x *ctl) browseVerbs() []*cobra.Command {
+	var (
+		count                    int
+		state, offset, recordKey string
+		p                        pick
+	)
+	b := &browser{ctl: x}
 	look := func(queue string, q ops.BrowseQuery) error {
 		q.State = &state
-		q.Truncate = &truncate
-		q.Cursor = cursor
 		if offset != "" {
 			q.Offset = ops.Set(offset)
 		}
-		var all api.Browse
-		for {
-			b, err := page(queue, q, count-len(all.Messages))
-			if err != nil {
-				return err
-			}
-			all.Messages = append(all.Messages, b.Messages...)
-			all.Scanned += b.Scanned
-			all.Cursor, all.More, all.Selection = b.Cursor, b.More, b.Selection
-			if all.Stream != nil && b.Stream != nil {
-				b.Stream.Gaps = append(all.Stream.Gaps, b.Stream.Gaps...)
-			}
-			all.Stream = b.Stream
-			if !b.More || len(all.Messages) >= count {
-				break
-			}
-			q.Cursor = b.Cursor
-			q.Offset = ops.Raw[string]{}
-		}
-		if x.asJSON {
-			if all.Messages == nil {
-				all.Messages = []api.Browsed{}
-			}
-			out, err := json.Marshal(all)
-			if err != nil {
-				return err
-			}
-			return errors.Join(x.raw(out), x.reportGaps(all.Stream))
-		}
-		if all.Stream != nil {
-			return errors.Join(x.browsedStream(&all), x.reportGaps(all.Stream))
-		}
-		if err := x.browsed(all.Messages); err != nil {
-			return err
-		}
-		if all.More {
-			return x.say("more with --cursor %s", all.Cursor)
-		}
-		if state == "ready" {
+		atEnd, err := b.print(q, func(q ops.BrowseQuery) ops.Call { return ops.BrowseQueue.With(q, x.vhost, queue) })
+		if atEnd && state == "ready" {
 			return x.mentionRetained(queue)
 		}
-		return nil
+		return err
 	}
 	common := func(c *cobra.Command) *cobra.Command {
+		b.flags(c)
 		f := c.Flags()
-		f.IntVar(&count, "count", 100, "maximum number of messages")
 		f.StringVar(&state, "state", "ready", "message state: ready, unacked, delayed or retained")
-		f.StringVar(&cursor, "cursor", "", "resume from the cursor that a previous call printed")
 		f.StringVar(&offset, "offset", "", "`start` of a stream: first, last, an offset, an age such as 1h or an RFC 3339 time; in a queue, the number of messages to skip")
-		f.IntVar(&truncate, "truncate", 200, "maximum payload bytes to show; -1 for all")
 		return c
 	}
 	browse := common(x.verb("browse QUEUE", "List the messages of a queue or stream without consuming them", func(a []string) error {
@@ -163,6 +167,9 @@ func (x *ctl) browsed(list []api.Browsed) error {
 	if delayed {
 		times += "\tDUE"
 	}
+	if len(list) > 0 && list[0].Removal != nil {
+		times = "ID\tREASON\tREMOVED"
+	}
 	fmt.Fprintln(w, "SEQUENCE\t"+times+"\tEXCHANGE\tKEY\tREDELIVERED\tBYTES\tPROPERTIES\tPAYLOAD")
 	for i := range list {
 		m := &list[i]
@@ -172,6 +179,9 @@ func (x *ctl) browsed(list []api.Browsed) error {
 		}
 		if delayed {
 			since += "\t" + time.UnixMilli(m.DueAt).UTC().Format(time.RFC3339)
+		}
+		if r := m.Removal; r != nil {
+			since = fmt.Sprintf("%d\t%s\t%s", r.ID, r.Reason, secondOf(r.At))
 		}
 		props := ""
 		if len(m.Properties) > 0 {

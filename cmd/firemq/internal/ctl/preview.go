@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/firemq/firemq/cmd/firemq/internal/console"
 	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
@@ -127,6 +128,9 @@ func formatPreview(p *api.Preview) string {
 	fmt.Fprintln(&b, count(p.Lost, "message"), "would be lost.")
 	if p.AtRisk > 0 {
 		fmt.Fprintln(&b, count(p.AtRisk, "more message"), "can be lost later.")
+	}
+	if p.Undo != nil {
+		fmt.Fprintln(&b, console.DescribeUndo(p.Undo))
 	}
 	return b.String()
 }

@@ -102,7 +102,7 @@ func (x *ctl) superStreamVerbs() []*cobra.Command {
 		}
 		return x.destroy(ops.DeleteSuperStream.At(x.vhost, a[0]), "super stream %s deleted", printable(a[0]))
 	})
-	return []*cobra.Command{x.declareSuperStreamVerb(), show, x.destructive(remove)}
+	return []*cobra.Command{x.declareSuperStreamVerb(), show, x.destructive(x.erasing(remove))}
 }
 
 func (x *ctl) declareSuperStreamVerb() *cobra.Command {

@@ -147,7 +147,7 @@ func (x *ctl) topologyVerbs() []*cobra.Command {
 	deleteExchange.Flags().BoolVar(&ifUnused, "if-unused", false, "delete only if the exchange has no bindings")
 	return []*cobra.Command{
 		declareQueue, declareExchange, bind, unbind, retryNow, pause, resume,
-		x.destructive(purge), x.destructive(deleteQueue), x.destructive(deleteExchange),
+		x.destructive(x.erasing(purge)), x.destructive(x.erasing(deleteQueue)), x.destructive(deleteExchange),
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -20,7 +21,7 @@ const transferBatch = 10_000
 
 var errTransferInterrupted = errors.New("interrupted")
 
-// transfer is a verb that copies, moves, deletes or replays messages.
+// transfer is a verb that copies, moves, deletes, replays or restores messages.
 type transfer struct {
 	*ctl
 	action, participle string // such as "move" and "moved"
@@ -31,6 +32,10 @@ type transfer struct {
 	all, through, allowDrops bool
 	limit, rate              int
 	given                    func(flag string) bool
+
+	// Of a restore.
+	entries trashPick
+	to      string
 }
 
 func (x *ctl) transferVerbs() []*cobra.Command {
@@ -43,21 +48,27 @@ func (x *ctl) transferVerbs() []*cobra.Command {
 }
 
 func (x *ctl) transferVerb(action, participle, use, short string) *cobra.Command {
-	v := &transfer{ctl: x, action: action, participle: participle}
-	c := x.verb(use, short, v.run)
+	v := &transfer{ctl: x, action: action, participle: participle, limit: 1_000_000}
+	return v.command(use, short)
+}
+
+func (v *transfer) command(use, short string) *cobra.Command {
+	c := v.verb(use, short, v.run)
 	v.filter.flags(c)
 	f := c.Flags()
 	v.given = f.Changed
 	f.Int64SliceVar(&v.sequences, "sequence", nil, "comma-separated sequence `numbers`, as shown by browse")
 	f.StringVar(&v.selection, "selection", "", "select only messages that existed when --dry-run or browse --json printed this `token`")
 	f.BoolVar(&v.all, "all", false, "select all messages, unless a filter is given")
-	f.IntVar(&v.limit, "limit", 1_000_000, "maximum number of messages")
+	f.IntVar(&v.limit, "limit", v.limit, "maximum number of messages")
 	f.IntVar(&v.rate, "rate", 0, "maximum `number` of messages per second (default unlimited)")
-	f.BoolVar(&x.dryRun, "dry-run", false, dryRunUsage)
-	if action != "delete" {
+	f.BoolVar(&v.dryRun, "dry-run", false, dryRunUsage)
+	if v.action == "delete" {
+		v.erasing(c)
+	} else {
 		f.BoolVar(&v.allowDrops, "allow-drops", false, "continue when a full destination drops messages")
 	}
-	if action == "replay" {
+	if v.action == "replay" {
 		f.BoolVar(&v.through, "through-exchange", false, "republish to the original exchange instead of the original queue")
 	}
 	return c
@@ -72,7 +83,10 @@ func (v *transfer) run(args []string) error {
 		return v.showPreview(args, body)
 	}
 	total, err := v.sendBatches(args, body)
-	if total.Done > 0 && total.Selection == "" {
+	if !v.asJSON {
+		fmt.Fprint(v.t.out, formatRestored(total.Restored, "restored"))
+	}
+	if total.Done > 0 && total.Selection == "" && !v.restores() {
 		fmt.Fprintln(v.t.err, "warning: this broker also takes later messages and does not report a destination's drops: upgrade it")
 	}
 	switch {
@@ -90,7 +104,7 @@ func (v *transfer) run(args []string) error {
 		return errors.Join(v.printJSON(total), err)
 	case err != nil:
 		return err
-	case total.Done == 0:
+	case total.Done == 0 && total.Restored == nil:
 		return v.say("no matching messages")
 	}
 	err = v.say("%s %s%s", count(total.Done, "message"), v.participle, drops(&total))
@@ -109,7 +123,7 @@ func (v *transfer) body() (*ops.MessageSelection, error) {
 		return nil, usagef("--selection is empty: pass the token from --dry-run or browse --json")
 	case changed("rate") && v.rate < 1:
 		return nil, usagef("--rate must be at least 1 message per second; omit it for no limit")
-	case v.all:
+	case v.all, v.action == "restore":
 	case filter == nil && len(v.sequences) == 0:
 		return nil, usagef("select messages with --all, --sequence or a filter such as --body: see %s --help", v.c.CommandPath())
 	case changed("exchange") && v.filter.exchange == "" && v.action != "copy":
@@ -137,6 +151,14 @@ func (v *transfer) request(args []string, body ops.MessageSelection) ops.Call {
 		return ops.DeleteMessages.With(body, v.vhost, args[0])
 	case "replay":
 		return ops.ReplayMessages.With(ops.Replay{MessageSelection: body, ThroughExchange: v.through, AllowDrops: allowDrops}, v.vhost, args[0])
+	case "restore":
+		in := ops.TrashRestore{TrashSelection: v.entries.of(args), MessageSelection: body, AllowDrops: allowDrops}
+		if v.given("to") {
+			in.To = &v.to
+		}
+		return ops.RestoreTrash.With(in, v.vhost)
+	case "restore-vhost":
+		return ops.RestoreVHost.With(ops.DeletedVHost{ID: v.entries.ID}, args[0])
 	case "move":
 		op = &ops.MoveMessages
 	}
@@ -149,14 +171,14 @@ func (v *transfer) showPreview(args []string, body *ops.MessageSelection) error 
 		return err
 	}
 	r := preview.Transfer
-	summary := v.progress(r) + ".\n"
+	summary := formatRestored(r.Restored, "would be restored") + v.progress(r) + ".\n"
 	if v.rate > 0 && r.Done > v.rate {
 		summary += fmt.Sprintf("At %d per second, that takes about %s.\n", v.rate, v.timeFor(r.Done).Round(time.Second))
 	}
 	if r.More {
 		summary += "More messages may match beyond --limit or the preview's time limit.\n"
 	}
-	if r.Done > 0 {
+	if r.Done > 0 && r.Selection != "" {
 		summary += fmt.Sprintf("To exclude later messages, use --selection %s --limit %d\n", r.Selection, r.Done)
 	}
 	v.warnOfMissing(r)
@@ -189,6 +211,7 @@ func (v *transfer) sendBatches(args []string, body *ops.MessageSelection) (api.T
 		total.Scanned += r.Scanned
 		total.More, total.Cursor, total.Selection = r.More, r.Cursor, r.Selection
 		total.Reason = cmp.Or(total.Reason, r.Reason)
+		total.Restored = cmp.Or(total.Restored, r.Restored)
 		if !r.More || total.Done >= v.limit {
 			return total, nil
 		}
@@ -214,8 +237,11 @@ func (v *transfer) warnOfMissing(r *api.Transferred) {
 	wanted := len(slices.Compact(slices.Sorted(slices.Values(v.sequences))))
 	missing := wanted - r.Done - r.Failed
 	if missing > 0 && !r.More {
-		fmt.Fprintf(v.t.err, "warning: %d of %s matched no ready message; firemq ctl unacked lists the messages that consumers hold\n",
-			missing, count(wanted, "sequence number"))
+		what := "ready message; firemq ctl unacked lists the messages that consumers hold"
+		if v.restores() {
+			what = "message in the trash"
+		}
+		fmt.Fprintf(v.t.err, "warning: %d of %s matched no %s\n", missing, count(wanted, "sequence number"), what)
 	}
 }
 
@@ -239,6 +265,23 @@ func (v *transfer) progress(r *api.Transferred) string {
 		verb = "was"
 	}
 	return fmt.Sprintf("%s %s %s%s", count(r.Done, "message"), verb, v.participle, drops(r))
+}
+
+func (v *transfer) restores() bool { return v.participle == "restored" }
+
+// formatRestored returns a line for each object and note. r may be nil.
+func formatRestored(r *api.Restored, predicate string) string {
+	if r == nil {
+		return ""
+	}
+	var b strings.Builder
+	for _, o := range r.Objects {
+		fmt.Fprintln(&b, o.Type, printable(o.Name), predicate)
+	}
+	for _, note := range r.Notes {
+		fmt.Fprintln(&b, "note:", printable(note))
+	}
+	return b.String()
 }
 
 func drops(r *api.Transferred) string {

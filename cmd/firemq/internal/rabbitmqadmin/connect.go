@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/firemq/firemq/cmd/firemq/internal/console"
 	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/internal/pemfile"
 	"github.com/firemq/firemq/internal/transport"
@@ -120,6 +121,14 @@ func verifyChainOnly(config *tls.Config) {
 	}
 }
 
+// brokerFlags selects the same broker in firemq ctl.
+func (s *session) brokerFlags() []string {
+	if s.client.Data != "" || s.client.URL == strings.TrimSuffix(s.getenv("FIREMQ_HTTP_URL"), "/") {
+		return nil
+	}
+	return []string{"--url", s.client.URL, "--user", s.client.User}
+}
+
 var errNotFound = errors.New("Not found") //lint:ignore ST1005 scripts match version 1's text
 
 // request returns the body of a successful response. Its errors start as version 1's do.
@@ -135,6 +144,7 @@ func (s *session) request(method, path string, body any) ([]byte, error) {
 		quoted := strconv.Quote(warning) // it can contain names with control characters
 		fmt.Fprintln(s.Err, "warning:", quoted[1:len(quoted)-1])
 	}
+	console.PrintUndo(s.hints, console.UndoOf(header), s.brokerFlags()...)
 	if _, ok := errors.AsType[*apiclient.Unreachable](err); ok {
 		return nil, fmt.Errorf("%s: %w; check that the broker is running, and --host and --port", "Could not connect", err)
 	}

@@ -28,6 +28,8 @@ type Terminal struct {
 
 	// Data and URL locate the local broker: the directory of its admin socket, and its HTTP listener.
 	Data, URL string
+
+	hints io.Writer // for undo commands
 }
 
 func (t Terminal) getenv(name string) string {
@@ -67,6 +69,7 @@ func Commands() []string { return slices.Sorted(maps.Keys(actions)) }
 
 // Run executes a command line and returns the exit status. As in version 1, every failure is 1.
 func Run(ctx context.Context, t Terminal, args []string) int {
+	t.hints = console.IfTerminal(t.Err)
 	t.Out, t.Err = console.Escaping(t.Out), console.Escaping(t.Err)
 	err := run(ctx, t, args)
 	if err == nil {

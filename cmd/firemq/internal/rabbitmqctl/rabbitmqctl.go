@@ -62,6 +62,8 @@ type Terminal struct {
 	// Data and URL locate the local broker: the directory of its admin socket, and its HTTP listener.
 	// They apply only if the environment names no URL and no credentials.
 	Data, URL string
+
+	hints io.Writer // for undo commands
 }
 
 // failure is a command that failed. Its text may have several lines, as RabbitMQ's have.
@@ -103,6 +105,7 @@ const defaultTimeout = 2 * time.Minute
 
 // Run carries out one command line of a tool and gives the exit status.
 func Run(ctx context.Context, t Terminal, tool string, line []string) int {
+	t.hints = console.IfTerminal(t.Err)
 	t.Out, t.Err = console.Escaping(t.Out), console.Escaping(t.Err)
 	env := func(name, or string) string {
 		if v, ok := t.Env(name); ok && v != "" {
@@ -353,6 +356,7 @@ func (c *call) request(op ops.Call) ([]byte, error) {
 	c.api.User, c.api.Password = c.user, c.pass
 	p, header, err := c.api.Call(c.ctx, op)
 	c.printWarnings(header)
+	console.PrintUndo(c.t.hints, console.UndoOf(header))
 	return p, c.explain(err)
 }
 
