@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/acl"
 	"github.com/firemq/firemq/internal/denyeffects"
 	"github.com/firemq/firemq/internal/ops"
@@ -61,6 +62,7 @@ func (s *Server) findingSource() *findings.Source {
 
 func (r *request) findingReader() *findings.Reader {
 	reader := &findings.Reader{VHosts: r.vhosts(), Administrator: r.user.HasTag(tagAdministrator)}
+	reader.Trash = r.readableTrash(broker.TrashFilter{Unprocessed: true})
 	if !r.seesAll() {
 		reader.OnlyUser = r.user.Name
 	}

@@ -23,6 +23,7 @@ var scenarios = map[string]func(*rig){
 	"no credit": noCredit, "poison": poison, "oversized": oversized, "retained": retained,
 	"terminated": terminatedShovel, "refused": refusedMessage, "upstream": missingUpstream,
 	"kafka": kafka, "limits": limits, "storage": storage, "bucket": bucket, "cluster": cluster,
+	"trash": droppedToTrash,
 }
 
 func TestEveryFixWorks(t *testing.T) {
@@ -130,6 +131,24 @@ func retained(r *rig) {
 	r.awaitReady("dead", 1)
 	r.paste(replay, "dead")
 	r.awaitReady(name, 1)
+}
+
+func droppedToTrash(r *rig) {
+	const code = "dropped-messages-in-trash"
+	r.start(brokertest.Options{})
+	for _, args := range []object{{"x-queue-type": "quorum", "x-delivery-limit": 0}, deadLetterTo("absent")} {
+		r.declare(name, args)
+		r.publish("", name, amqp.Publishing{DeliveryMode: amqp.Persistent})
+		for fix, ready := range []int{1, 0} { // restore, then empty
+			ch := r.channel(0)
+			must.Succeed(r, must.Receive(r, r.consume(ch)).Reject(args["x-delivery-limit"] != nil))
+			must.Succeed(r, ch.Close())
+			r.contains(r.paste(r.commands(code)[fix]), "1 message")
+			r.awaitEnd(code)
+			r.awaitReady(name, ready)
+		}
+		must.Get(r.channel(0).QueueDelete(name, false, false, false))(r)
+	}
 }
 
 // shovel moves the queue's messages to the queue "target", as a user.

@@ -60,6 +60,7 @@ var severities = map[string]string{
 	"delayed-messages-blocked":           api.Warning,
 	"delivery-limit-drops":               api.Warning,
 	"disk-low":                           api.Warning,
+	"dropped-messages-in-trash":          api.Warning,
 	"expiry-disabled":                    api.Warning,
 	"federation-link-failing":            api.Warning,
 	"federation-message-refused":         api.Warning,

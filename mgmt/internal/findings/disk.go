@@ -23,6 +23,9 @@ func (d *doctor) diskUsage(vhosts []string) {
 		return
 	}
 	cause := fmt.Sprintf("Live messages take %s, and %s is reclaimable.", bytesText(uint64(j.LiveSize)), bytesText(uint64(j.Reclaimable)))
+	if trash := d.Broker.Trash().Stats(); trash.Bytes > 0 {
+		cause += fmt.Sprintf(" The trash has %s, which it gives up before a disk alarm.", bytesText(uint64(trash.Bytes)))
+	}
 	if names := d.largestOnDisk(vhosts); len(names) > 0 {
 		cause += " Largest queues: " + strings.Join(names, ", ") + "."
 	}

@@ -61,6 +61,7 @@ type Reader struct {
 	ShovelVHosts []string // "" stands for the static shovels
 	Transactions func(vhost string) []api.KafkaTransaction
 	Groups       func(vhost string) iter.Seq[stats.KafkaGroup]
+	Trash        []broker.TrashEntry
 }
 
 // Links lists the shovels and federation links of all vhosts.
@@ -79,10 +80,11 @@ func (s *Source) Report(r *Reader, patience time.Duration, now time.Time) ops.Re
 	}
 	d.kafkaTransactions(r)
 	d.kafkaLag(r)
+	d.droppedToTrash(r.Trash)
 	return d.report(r.VHosts)
 }
 
-// Count omits the findings about links, Kafka groups, transactions and permissions, which
+// Count omits the findings about links, Kafka groups, transactions, the trash and permissions, which
 // depend on the user who asks. None of those is critical.
 func (s *Source) Count(now time.Time) []metrics.FindingCount {
 	d := &doctor{Source: s, patience: patience, now: now}

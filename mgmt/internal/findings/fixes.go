@@ -2,11 +2,11 @@ package findings
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/internal/shell"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -40,6 +40,8 @@ var (
 	resumeQueue       = firemq("ctl resume-queue")
 	setAside          = firemq("ctl set-aside")
 	setUpstream       = firemq("ctl set-upstream")
+	emptyTrash        = firemq("ctl trash empty --reason")
+	restoreTrash      = firemq("ctl trash restore --reason")
 	listUnacked       = firemq("ctl unacked")
 	runDoctor         = firemq("doctor --data").needs("DIR")
 	revive            = firemq("rabbitmq-upgrade revive")
@@ -53,6 +55,7 @@ const (
 	exchangesPage     page = "exchanges"
 	longestQueuesPage page = "longest-queues"
 	policiesPage      page = "policies"
+	trashPage         page = "trash"
 )
 
 // draft is a finding whose Action is still a format. Text from outside, such as a name, must
@@ -128,21 +131,8 @@ func (c command) linked() command {
 
 // String returns the line that an operator can paste into a POSIX shell.
 func (c command) String() string {
-	var line []string
-	if !c.viaLink {
-		line = append(line, "firemq")
+	if c.viaLink {
+		return shell.Join(c.words...)
 	}
-	for _, word := range c.words {
-		line = append(line, shellWord(word))
-	}
-	return strings.Join(line, " ")
-}
-
-var plainWord = regexp.MustCompile(`^[\w./:@+-]+$`)
-
-func shellWord(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+	return "firemq " + shell.Join(c.words...)
 }

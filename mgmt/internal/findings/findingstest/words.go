@@ -122,6 +122,10 @@ var findings = map[string]words{
 	"delivery-limit-drops": {api.Warning, "queue", `The queue dropped messages that exceeded its delivery limit\.`,
 		`It has dropped 1 message since the broker started, the last one \d+ seconds? ago, because no dead-letter queue received them\.`,
 		"Set a dead-letter exchange with a bound queue to keep such messages. Check why consumers requeue them or disconnect, or raise delivery-limit."},
+	"dropped-messages-in-trash": {api.Warning, "queue", `The queue dropped messages that can still be restored\.`,
+		`3 messages exceeded the delivery limit, the last one 10 seconds ago\. The trash keeps the oldest for up to 23 hours\.`,
+		`Fix the consumers, then run "firemq ctl trash restore --reason delivery_limit --since 2025-01-31T07:00:00Z NAME". ` +
+			`If the messages are not needed, run "firemq ctl trash empty --reason delivery_limit --since 2025-01-31T07:00:00Z --until 2025-01-31T07:59:50Z NAME".`},
 	"dead-letters-unroutable": {api.Warning, "queue", `Messages dead-lettered from this queue are lost\.`,
 		`Nothing is bound to its dead-letter exchange '(amq\.fanout)?', or the queue named by its dead-letter routing key does not exist\.`, unbound},
 	"message-unreadable": {api.Critical, "queue", `The queue cannot read its next message from disk\..+`, `Reading the message with sequence number 1 failed: .+`,
