@@ -218,7 +218,7 @@ function vhost(ctx, name) {
     return "Saved.";
   });
   const remove = () => previewDialog({
-    title: "Delete vhost", verb: "Delete", typed: name,
+    title: "Delete vhost", verb: "Delete", erases: true, typed: name,
     text: `The vhost ${name} will be deleted with its queues, messages, exchanges and policies. Its connections will be closed.`,
     request: () => ({ method: "DELETE", where }),
     done: async () => {

@@ -100,7 +100,8 @@ export const path = (...parts) => parts.map((p) => `/${encodeURIComponent(p)}`).
 export const exchangeName = (name) => (name === "" ? "amq.default" : name);
 
 // call sends one request and gives the decoded answer. Errors: ApiError, Unreachable, AbortError.
-export async function call(method, where, { query, body, headers, signal, raw } = {}) {
+// The array undos receives the way to undo the request.
+export async function call(method, where, { query, body, headers, signal, raw, undos } = {}) {
   const params = new URLSearchParams(Object.entries(query ?? {}).flatMap(([k, v]) => [v].flat().map((one) => [k, one])).filter(([, v]) => v !== undefined && v !== ""));
   // The browser would resolve the names "." and ".." as a path, so they go in the query.
   const segments = where.split("/").map((segment, i) => {
@@ -110,11 +111,11 @@ export async function call(method, where, { query, body, headers, signal, raw } 
   });
   const search = params.size ? `?${params}` : "";
   if (Date.now() > session()?.renewAt) await renew();
-  return send(method, `api${segments.join("/")}${search}`, { body, signal, raw, headers: { Authorization: session()?.header, ...headers }, cookies: session()?.proxy });
+  return send(method, `api${segments.join("/")}${search}`, { body, signal, raw, undos, headers: { Authorization: session()?.header, ...headers }, cookies: session()?.proxy });
 }
 
 // send is call for any URL, without the session. Only a gateway or an authenticating proxy needs cookies.
-export async function send(method, url, { body, headers, signal, raw, cookies }) {
+export async function send(method, url, { body, headers, signal, raw, cookies, undos }) {
   let answer;
   try {
     answer = await fetch(url, {
@@ -128,6 +129,7 @@ export async function send(method, url, { body, headers, signal, raw, cookies })
     if (e.name === "AbortError") throw e;
     throw new Unreachable("The broker can't be reached.");
   }
+  if (answer.headers.has("FireMQ-Undo")) undos?.push(JSON.parse(answer.headers.get("FireMQ-Undo")));
   if (raw && answer.ok) return answer.blob();
   const text = await answer.text();
   let value;

@@ -57,6 +57,7 @@ function advice({ action, fixes = [] }, page, user) {
     exchanges: ["Manage exchanges", link("exchanges")],
     "longest-queues": ["Show the longest queues", `${link("queues")}?sort=messages_ready&desc=1`],
     policies: user.policies && ["Edit policies", link("admin", "policies")],
+    trash: ["Open the trash", link("trash")],
   };
   return [parts, rest, fixes.map((fix) => pages[fix.page]).filter(Boolean).map((target) => [" ", anchor(target), "."])];
 }

@@ -1,5 +1,5 @@
 // What the pages of queues and exchanges have in common: publishing, reading and binding.
-import { del, exchangeName, get, path, post } from "./api.js";
+import { call, del, exchangeName, get, path, post } from "./api.js";
 import { deadLetters } from "./deadletters.js";
 import { badge, button, bytes, card, duration, fill, h, link, num, objectFacts, plural, table } from "./dom.js";
 import { ask, form, without } from "./form.js";
@@ -44,7 +44,7 @@ const DEEDS = {
   move: { title: "Move", done: "moved", to: true, text: "The messages will be appended to the destination queue and removed from this queue." },
   copy: { title: "Copy", done: "copied", to: true, text: "Copies will be appended to the destination queue. The originals stay in this queue." },
   replay: { title: "Replay", done: "replayed", through: true, text: "Dead letters will be returned to their original queue. Other messages stay in this queue." },
-  delete: { title: "Delete", done: "deleted", kind: "danger", text: "This cannot be undone." },
+  delete: { title: "Delete", done: "deleted", kind: "danger", text: "The messages will be removed from this queue." },
 };
 
 const STEP = 5000; // messages of one request: so often progress is shown, and Stop is heard
@@ -86,7 +86,7 @@ function treat(vhost, queue, name, { picked = [], selection, filter, limit = 100
     picked.length === 0 && t.more && "More messages may match.",
   ];
   /** @type {import("./preview.js").Perform} */
-  const perform = async ({ where, body }, { transfer: shown }, progress, { rate = Infinity }) => {
+  const perform = async ({ where, body, query, undos }, { transfer: shown }, progress, { rate = Infinity }) => {
     const pinned = { ...body, selection: shown.selection, allow_drops: body.allow_drops && shown.dropped > 0 };
     const total = { done: 0, failed: 0, dropped: 0, more: true };
     const unfinished = () => total.more && total.done < shown.done;
@@ -96,7 +96,8 @@ function treat(vhost, queue, name, { picked = [], selection, filter, limit = 100
     try {
       while (unfinished() && progress.isConnected && !stop.signal.aborted) {
         const began = performance.now();
-        const next = await post(where, { ...pinned, cursor: total.cursor, limit: Math.min(STEP, rate, shown.done - total.done) });
+        const batch = { ...pinned, cursor: total.cursor, limit: Math.min(STEP, rate, shown.done - total.done) };
+        const next = await call("POST", where, { body: batch, query, undos });
         for (const counter of ["done", "failed", "dropped"]) total[counter] += next[counter];
         Object.assign(total, { more: next.more, cursor: next.cursor, reason: total.reason ?? next.reason });
         report();
@@ -121,7 +122,7 @@ function treat(vhost, queue, name, { picked = [], selection, filter, limit = 100
     return told;
   };
   previewDialog({
-    title: `${deed.title} messages`, text: `${whichText} ${deed.text}`, verb: deed.title, kind: deed.kind ?? "primary",
+    title: `${deed.title} messages`, text: `${whichText} ${deed.text}`, verb: deed.title, kind: deed.kind ?? "primary", erases: name === "delete",
     fields: [
       deed.to && { name: "to", label: "Destination queue", required: true },
       picked.length === 0 && { name: "limit", label: "Maximum", type: "number", value: limit, min: 1, required: true },

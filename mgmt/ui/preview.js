@@ -3,10 +3,11 @@
 import { call } from "./api.js";
 import { fill, h, plural } from "./dom.js";
 import { confirmation, dialog, form } from "./form.js";
+import { describeUndo, offerUndo } from "./undo.js";
 
 /** @typedef {Record<string, any>} Values */
 /** @typedef {Record<string, any>} Preview See mgmt/api/preview.go. */
-/** @typedef {{ method: string, where: string, body?: any }} Request */
+/** @typedef {{ method: string, where: string, body?: any, query?: Values, undos?: import("./undo.js").Undo[] }} Request */
 /** @typedef {(request: Request, shown: Preview, progress: HTMLElement, values: Values) => Promise<any>} Perform */
 
 /**
@@ -16,6 +17,7 @@ import { confirmation, dialog, form } from "./form.js";
  * @property {string} verb The label of the button that confirms.
  * @property {string} [kind] The class of that button.
  * @property {string} [typed] Text that the user must type first.
+ * @property {boolean} [erases] The action can bypass the trash.
  * @property {object[]} [fields] Changing one discards the preview.
  * @property {(values: Values) => Request | Promise<Request>} request
  * @property {(preview: Preview, values: Values) => string[]} [details] Sentences to show before the effects.
@@ -24,9 +26,9 @@ import { confirmation, dialog, form } from "./form.js";
  */
 
 /** @param {Request} request @param {AbortSignal} signal @returns {Promise<Preview>} */
-async function fetchPreview({ method, where, body }, signal) {
+async function fetchPreview({ method, where, body, query }, signal) {
   try {
-    return await call(method, `/preview${where}`, { body, signal });
+    return await call(method, `/preview${where}`, { body, query, signal });
   } catch (e) {
     const unsupported = [404, 405].includes(e.status) && !e.headers.has("FireMQ-Preview");
     throw unsupported ? new Error("This broker does not support previews, so nothing was changed. Reload the page, or finish the upgrade.") : e;
@@ -34,10 +36,11 @@ async function fetchPreview({ method, where, body }, signal) {
 }
 
 /** @param {Preview} preview @param {string[]} details */
-function describe({ messages_lost: lost, messages_at_risk: atRisk, effects, effects_omitted: omitted }, details = []) {
+function describe({ messages_lost: lost, messages_at_risk: atRisk, effects, effects_omitted: omitted, undo }, details = []) {
   return [
     h("strong", { class: lost > 0 && "problem" }, `${lost > 0 ? plural(lost, "message") : "No messages"} will be lost.`),
     atRisk > 0 && h("p", { class: "problem" }, `${plural(atRisk, "more message")} can be lost later.`),
+    undo && h("p", {}, describeUndo(undo)),
     [...details, ...(effects ?? []).map((e) => e.description)].map((text) => h("p", {}, text)),
     omitted > 0 && h("p", {}, `${plural(omitted, "more object is", "more objects are")} affected.`),
   ];
@@ -49,6 +52,10 @@ export function previewDialog(action) {
   const effects = h("div", { class: "effects", role: "status", "aria-label": "Preview", tabindex: "0" });
   const unlimited = h("input", { type: "checkbox" });
   const offer = h("label", { class: "inline", hidden: true }, unlimited, "Also accept the loss of messages that arrive after this preview");
+  const permanent = h("input", { type: "checkbox", onchange: () => (discard(), options.requestSubmit()) });
+  const erasure = h("label", { class: "inline", hidden: true }, permanent, "Bypass the trash");
+  /** @param {Values} values @returns {Promise<Request>} */
+  const requestOf = async (values) => ({ ...await action.request(values), query: { permanent: permanent.checked || undefined } });
   /** @type {{ values: Values, preview: Preview } | undefined} */
   let shown;
   let loading = new AbortController();
@@ -68,9 +75,10 @@ export function previewDialog(action) {
     const { signal } = loading;
     fill(effects, "Computing the preview…");
     try {
-      const preview = await fetchPreview(await action.request(values), signal);
+      const preview = await fetchPreview(await requestOf(values), signal);
       signal.throwIfAborted();
       shown = { values, preview };
+      if (action.erases && preview.undo?.possible) erasure.hidden = false;
       fill(effects, describe(preview, action.details?.(preview, values)));
       effects.scrollIntoView({ block: "nearest" });
       confirm.updateButtons();
@@ -82,29 +90,32 @@ export function previewDialog(action) {
   };
 
   /** @type {Perform} */
-  const guarded = ({ method, where, body }, preview) => call(method, where, { body, query: unlimited.checked ? {} : { "max-lost": preview.messages_lost } });
+  const guarded = ({ method, where, query, ...rest }, preview) =>
+    call(method, where, { ...rest, query: { ...query, "max-lost": unlimited.checked ? undefined : preview.messages_lost } });
 
   const run = async () => {
     const { values, preview } = shown;
-    options.inert = true;
+    const undos = [];
+    options.inert = erasure.inert = true;
     try {
-      const response = await (action.perform ?? guarded)(await action.request(values), preview, effects, values);
-      return await action.done(response, values);
+      const response = await (action.perform ?? guarded)({ ...await requestOf(values), undos }, preview, effects, values);
+      offerUndo(await action.done(response, values), undos);
     } catch (e) {
+      if (undos.some((u) => u.possible)) offerUndo("The action was done in part.", undos);
       discard(); // a part may have been done, so a second attempt needs a new preview
       if (e.status !== 409 || action.perform) throw e;
       await load(values);
       offer.hidden = false;
       throw new Error("Nothing was changed, because more messages would be lost than were shown. Check the new preview and confirm again.", { cause: e });
     } finally {
-      options.inert = false;
+      options.inert = erasure.inert = false;
     }
   };
 
   const options = form(fields, [{ text: fields.length > 0 ? "Preview" : "Refresh preview", kind: "", run: load }], { label: "Options" });
-  const enabled = () => shown !== undefined && shown.preview.transfer?.done !== 0;
+  const enabled = () => shown !== undefined && (shown.preview.transfer?.done !== 0 || shown.preview.transfer.restored !== undefined);
   const confirm = confirmation({ ...action, run, enabled }, () => el.close());
-  const el = dialog(action.title, () => [action.text && h("p", {}, action.text), options, h("div", { class: "outcome" }, effects, offer), confirm]);
+  const el = dialog(action.title, () => [action.text && h("p", {}, action.text), options, h("div", { class: "outcome" }, effects, erasure, offer), confirm]);
   el.addEventListener("close", () => loading.abort());
   options.addEventListener("input", discard);
   if (options.checkValidity()) options.requestSubmit();

@@ -203,8 +203,8 @@ function queue(ctx, vhost, name) {
   };
 
   const purge = () => previewDialog({
-    title: "Purge queue", verb: "Purge",
-    text: `All messages in ${name} except unacknowledged ones will be deleted, whatever the search. This cannot be undone.`,
+    title: "Purge queue", verb: "Purge", erases: true,
+    text: `All messages in ${name} except unacknowledged ones will be deleted, whatever the search.`,
     request: () => ({ method: "DELETE", where: `${where}/contents` }),
     done: () => {
       ctx.refresh();
@@ -228,7 +228,7 @@ function queue(ctx, vhost, name) {
   const pauseButton = h("button", { type: "button", hidden: true, onclick: pause }, "Pause");
   const resumeButton = h("button", { type: "button", class: "primary", hidden: true, onclick: resume }, "Resume");
   const remove = () => previewDialog({
-    title: "Delete queue", verb: "Delete", typed: name.length < 60 ? name : undefined,
+    title: "Delete queue", verb: "Delete", erases: true, typed: name.length < 60 ? name : undefined,
     text: `The queue ${name}, its messages and its bindings will be deleted.`,
     request: () => ({ method: "DELETE", where }),
     done: () => {

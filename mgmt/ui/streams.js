@@ -77,7 +77,7 @@ function superStream(ctx, vhost, name) {
       ], s.partitions, "No partitions.")));
   };
   const remove = () => previewDialog({
-    title: "Delete super stream", verb: "Delete", typed: name.length < 60 ? name : undefined,
+    title: "Delete super stream", verb: "Delete", erases: true, typed: name.length < 60 ? name : undefined,
     text: `The exchange ${name}, its partitions and their messages will be deleted.`,
     request: () => ({ method: "DELETE", where }),
     done: () => {

@@ -1,0 +1,127 @@
+// The Trash page: removed messages and deleted objects.
+import { get, path } from "./api.js";
+import { anchor, badge, button, bytes, card, date, duration, fill, h, heading, num, plural, table } from "./dom.js";
+import { dialog, form, without } from "./form.js";
+import { fetchFull } from "./messages.js";
+import { SHOWN, messageRow, messageTable } from "./messagetable.js";
+import { previewDialog } from "./preview.js";
+import { describeRestored, keepTime, restore, trashRequest, withoutDropsHint } from "./undo.js";
+
+/** @typedef {import("./undo.js").Step} Step */
+
+const REASONS = ["purged", "deleted", "rejected", "expired", "max_length", "delivery_limit", "unroutable", "acknowledged"];
+const ALL = 2 ** 31 - 1; // messages
+
+/** @param {Step} step */
+function restoreDialog(step) {
+  previewDialog({
+    title: `Restore ${step.source ?? step.vhost}`, verb: "Restore", kind: "primary",
+    text: step.source && "Messages are appended to their queue. Their TTLs and delivery counts start again.",
+    fields: step.source ? [{ name: "to", label: "Destination", placeholder: step.source }] : [],
+    request: (v) => trashRequest("restore", step, { ...without(v), limit: ALL }),
+    details: ({ transfer: t }) => [
+      ...describeRestored(t.restored, "will be restored"), `${t.more ? "At least " : ""}${plural(t.done, "message")} will be restored.`,
+      t.failed > 0 && `${num(t.failed)} cannot be restored:`, t.reason && withoutDropsHint(t.reason),
+    ].filter(Boolean),
+    perform: (_request, _shown, progress, v) => restore([{ ...step, ...without(v) }], progress),
+    done: (result) => result,
+  });
+}
+
+/** @param {Step} step */
+function browseDialog({ vhost, ...selection }) {
+  const where = `/trash${path(vhost, "messages")}`;
+  const rows = messageTable(), status = h("p", { class: "quiet", "aria-live": "polite" }), more = h("div", { class: "buttons" });
+  const load = async (cursor) => {
+    const query = { ...selection, cursor, count: 20, truncate: SHOWN };
+    fill(more);
+    try {
+      const page = await get(where, query);
+      rows.append(...page.messages.map((m, index) =>
+        messageRow(vhost, m, { index, open: false, fetchFull: () => fetchFull(where, query, index, { sequence: m.sequence }) })));
+      fill(status, `${num(rows.tBodies.length)} shown.`);
+      fill(more, page.more && button("More", () => load(page.cursor)));
+    } catch (e) {
+      fill(status, e.message);
+    }
+  };
+  dialog(`Removed from ${selection.source}`, () => [h("div", { class: "messages" }, rows), status, more]).classList.add("wide");
+  load();
+}
+
+/** @param {any} ctx @param {Step} step */
+function emptyDialog(ctx, step) {
+  previewDialog({
+    title: "Remove from the trash", verb: "Remove permanently",
+    request: () => trashRequest("empty", step),
+    done: ({ messages }) => {
+      ctx.refresh();
+      return `${plural(messages, "message")} removed permanently.`;
+    },
+  });
+}
+
+/** @param {any} ctx @param {Step} step @param {boolean} browsable */
+const actions = (ctx, step, browsable) => h("div", { class: "buttons" },
+  browsable && button("Browse", () => browseDialog(step), "small"),
+  button("Restore…", () => restoreDialog(step), "small"), button("Remove…", () => emptyDialog(ctx, step), "small danger"));
+
+const sourceCell = (e) => [
+  e.source_deleted || e.vhost_deleted ? e.name : anchor(e.name, e.type === "exchange" ? "exchanges" : "queues", e.vhost, e.name),
+  e.type !== "queue" && [" ", badge(e.type, "Type")],
+];
+
+export function trash(ctx) {
+  const note = h("p", { class: "note" }), list = h("div", {}), foot = h("div", { class: "tools" });
+  const fields = [
+    { name: "source", label: "Queue, stream or topic" },
+    { name: "removal_reason", label: "Reason", type: "select", options: [["", "any"], ...REASONS] },
+    { name: "since", label: "Removed since", type: "datetime-local", step: 1 },
+    { name: "until", label: "Removed until", type: "datetime-local", step: 1 },
+  ].map((f) => ({ ...f, value: ctx.query.get(f.name) ?? "" }));
+  const apply = (values) => {
+    for (const [name, value] of Object.entries(values)) {
+      if (value) ctx.query.set(name, value);
+      else ctx.query.delete(name);
+    }
+    ctx.remember(ctx.query);
+    ctx.refresh();
+  };
+  const refresh = async (signal) => {
+    const filter = without(Object.fromEntries(fields.map(({ name, type }) => {
+      const text = ctx.query.get(name) ?? "";
+      return [name, (type === "datetime-local" && new Date(text).toJSON()) || text];
+    })));
+    const { enabled, keep, entries, entries_omitted: omitted } = await get(ctx.vhost ? path("trash", ctx.vhost) : "/trash", filter, signal);
+    const stepOf = (e) => ({ vhost: e.vhost, id: e.id, ...filter, source: e.name, held: e.type === "exchange" });
+    const actionsOf = (e) => {
+      if (e.type === "vhost") return actions(ctx, { vhost: e.vhost, id: e.id }, false);
+      return e.vhost_deleted ? "Restore its vhost first." : actions(ctx, stepOf(e), e.type !== "topic" && e.messages > 0);
+    };
+    fill(note, enabled ? `Stored messages that left a durable queue unprocessed, and deleted queues, streams and vhosts, are kept for up to ${keepTime(keep)}.`
+      : "The trash is off. It needs a data directory and the broker's setting --trash-keep.");
+    fill(list, table("Entries", [
+      { title: "ID", class: "optional", cell: (e) => String(e.id) },
+      { title: "Source", class: "source", cell: sourceCell },
+      { title: "Vhost", class: "optional", cell: (e) => e.vhost },
+      { title: "Reason", cell: (e) => [e.reason, e.by && ` by ${e.by}`, e.no_destination && [" ", badge("no destination", "No queue accepted the dead letters", "warn")]] },
+      { title: "Messages", num: true, cell: (e) => [num(e.messages), e.messages_evicted > 0 && [" ", badge(`${num(e.messages_evicted)} evicted`, "The trash was full", "warn")]] },
+      { title: "Size", num: true, class: "optional", cell: (e) => bytes(e.message_bytes) },
+      { title: "Removed", class: "optional", cell: (e) => date(e.first_removed_at) },
+      { title: "Kept for", num: true, class: "optional", cell: (e) => duration(e.kept_until - Date.now()) },
+      { title: "Actions", class: "act", cell: actionsOf },
+    ], entries, "No entries."));
+    const oneSource = filter.source && entries.length > 1 && entries.every((e) => e.vhost === entries[0].vhost && !e.vhost_deleted);
+    foot.hidden = !oneSource && omitted === 0;
+    fill(foot, omitted > 0 && h("span", {}, `${plural(omitted, "older entry is", "older entries are")} not shown.`),
+      oneSource && [h("span", {}, "All matching entries:"), actions(ctx, { vhost: entries[0].vhost, ...filter }, true)]);
+  };
+  return {
+    title: "Trash", vhosts: true, every: 5000, refresh,
+    content: [
+      heading(h("h1", {}, "Trash")),
+      card("", note, form(fields, [{ text: "Filter", kind: "", run: apply }], { label: "Filter the trash" }), foot),
+      h("section", { class: "card flush" }, list),
+    ],
+  };
+}

@@ -1,0 +1,90 @@
+// Restoring from the trash, and the offer to undo an action. See mgmt/api/trash.go.
+import { path, post } from "./api.js";
+import { anchor, button, duration, fill, h, num, plural, toast } from "./dom.js";
+
+/** @typedef {Record<string, any>} Step It has a vhost, and a source unless it stands for that vhost. */
+/** @typedef {{ possible: boolean, limits: string[], keep: number, steps?: Step[], steps_omitted?: number }} Undo */
+
+const BATCH = 5000; // messages per request
+const OFFERED = 60_000; // ms
+
+/** @param {number} ms */
+export const keepTime = (ms) => (ms % 3_600_000 === 0 ? plural(ms / 3_600_000, "hour") : duration(ms));
+
+/** @param {Undo} undo */
+export const describeUndo = ({ possible, limits, keep }) =>
+  [possible ? `${limits.length > 0 ? "Only a part" : "This"} can be undone from the trash within ${keepTime(keep)}.` : "This cannot be undone.", ...limits].join(" ");
+
+/** @param {"restore" | "empty"} verb @param {Step} step @param {object} [options] Not for a vhost. */
+export const trashRequest = (verb, { vhost, ...body }, options) => (body.source
+  ? { method: "POST", where: `/trash${path(vhost, verb)}`, body: { ...body, ...options } }
+  : { method: "POST", where: `/trash${path(vhost, `${verb}-vhost`)}`, body });
+
+/** Returns sentences about the objects of a restore. @param {any} restored @param {string} predicate */
+export const describeRestored = (restored, predicate) =>
+  (restored ? [...restored.objects.map((o) => `The ${o.type} ${o.name} ${predicate}.`), ...restored.notes] : []);
+
+/**
+ * Restores until progress leaves the page. It returns the result as text, and throws it if messages remain.
+ * @param {Step[]} steps @param {HTMLElement} progress
+ */
+export async function restore(steps, progress) {
+  const sentences = [], problems = new Set();
+  let done = 0;
+  for (const step of steps) {
+    try {
+      for (let last = { more: true }; last.more;) {
+        if (!progress.isConnected) throw new Error("The restore was stopped.");
+        fill(progress, `${num(done)} restored…`);
+        const { where, body } = trashRequest("restore", step, { limit: BATCH, cursor: last.cursor });
+        last = await post(where, body);
+        done += last.done;
+        sentences.push(...describeRestored(last.restored, "is back"));
+        if (last.reason) problems.add(`Others stay in the trash: ${withoutDropsHint(last.reason)}`);
+      }
+    } catch (e) {
+      problems.add(e.message);
+    }
+  }
+  window.dispatchEvent(new Event("restored"));
+  const result = [...sentences, `${plural(done, "message")} restored.`, ...problems].join(" ");
+  if (problems.size > 0) throw new Error(result);
+  return result;
+}
+
+/** The UI never restores at the cost of other messages. @param {string} reason */
+export const withoutDropsHint = (reason) => reason.replace(/add --allow-drops \(.*\)$/, "restore to another queue.");
+
+/** Joins the steps that several requests have returned for one queue. @param {Undo[]} undos */
+function stepsOf(undos) {
+  const steps = new Map();
+  for (const step of undos.flatMap((u) => u.steps ?? [])) {
+    const key = JSON.stringify({ ...step, since: 0, until: 0 });
+    steps.set(key, { ...step, since: (steps.get(key) ?? step).since });
+  }
+  return [...steps.values()];
+}
+
+/** Shows the result of an action, with an Undo button if that is possible. @param {string} text @param {Undo[]} undos */
+export function offerUndo(text, undos) {
+  // An earlier offer would seem to belong to this removal. Removing one that is running would stop it.
+  if (undos.length > 0) document.querySelector(".toast.undo:not(:has(:disabled))")?.remove();
+  if (!undos.some((u) => u.possible)) return toast(text);
+  const partial = undos.some((u) => u.steps_omitted > 0) ? ["Further queues are listed in the trash."] : [];
+  const status = h("p", {}, [text, ...new Set(undos.flatMap((u) => u.limits)), ...partial].join(" "));
+  const undo = button("Undo", async () => {
+    clearTimeout(timer);
+    undo.disabled = true;
+    try {
+      toast(await restore(stepsOf(undos), status));
+      el.remove();
+    } catch (e) {
+      fill(status, e.message);
+      undo.disabled = false;
+    }
+  }, "small");
+  const el = h("div", { class: "toast undo" }, status,
+    h("div", { class: "buttons" }, undo, button("Dismiss", () => el.remove(), "small"), anchor("Open the trash", "trash")));
+  const timer = setTimeout(() => el.remove(), OFFERED);
+  document.getElementById("toasts").append(el);
+}
