@@ -97,6 +97,14 @@ func (m *budgetModel) truth() (targets, bytes int64) {
 			targets++
 		}
 	}
+	for name := range m.held {
+		for _, body := range m.trashedBodies(TrashFilter{Name: name}) {
+			var number int
+			must.Get(fmt.Sscan(body, &number))(m.test)
+			queues[number]++
+			targets++
+		}
+	}
 	for number, n := range queues {
 		bytes += journal.MessageSize(n, m.payload[number])
 	}
@@ -114,6 +122,13 @@ func (m *budgetModel) fillDisk(free int64) {
 func (m *budgetModel) rest(free int64) (stats journal.Stats) {
 	m.test.Helper()
 	const quietTicks = 300 // longer than any delay of the policy
+	if free != 0 {
+		m.fillDisk(free)
+	}
+	m.b.trash.enforce()
+	if kept := m.b.Trash().Stats().Messages; free != 0 && kept > 0 {
+		m.test.Fatalf("the trash keeps %d messages on a full disk", kept)
+	}
 	targets, live := m.truth()
 	limit := m.written.Load() + 4*m.disk.Used()
 	defer func() { m.test.Logf("%d live bytes, reported as %d; %d on disk", live, stats.LiveSize, m.disk.Used()) }()
@@ -243,6 +258,9 @@ func TestDiskBudgetHoldsForAnyBacklog(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		pick := func(values ...int) int { return values[rng.IntN(len(values))] }
 		m := newBudgetModel(t)
+		if seed%2 == 1 { // the purges overfill it
+			m.useTrash(TrashOptions{Limits: func() (bytes, memory, margin int64) { return 4 * testSegment, 1 << 30, 1 << 40 }})
+		}
 		type source struct {
 			name                     string
 			body, header, priorities int
@@ -260,6 +278,7 @@ func TestDiskBudgetHoldsForAnyBacklog(t *testing.T) {
 		for range 2 {
 			m.capacity.Store(1 << 40)
 			m.b.disk.renew()
+			m.b.trash.enforce()
 			for bytes := 0; bytes < 12*testSegment; {
 				s := sources[rng.IntN(len(sources))]
 				m.send(s.name, rng.IntN(s.body), rng.IntN(s.header), uint8(rng.IntN(s.priorities)))

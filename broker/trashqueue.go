@@ -106,7 +106,9 @@ func (q *Queue) purgeLabel(c *Conn) trash.Label {
 }
 
 func (q *Queue) exceedsTrash() bool {
-	return q.b.trash.limits().Exceeded(trash.Usage{Bytes: trash.DiskBytes(q.persistent, q.persistentBytes)})
+	const packedBytes = 4 // of a message among others of different sizes
+	needed := trash.Usage{Bytes: trash.DiskBytes(q.persistent, q.persistentBytes), Memory: int64(q.persistent) * packedBytes}
+	return q.b.trash.limits().Exceeded(needed)
 }
 
 // protect precedes the removals that an action can cause; see queueTrash.protected.

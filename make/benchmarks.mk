@@ -5,13 +5,13 @@ RUNS         = 12
 LIMIT        = 1.5
 
 .PHONY: bench bench-mixed bench-compare bench-growth bench-storm bench-federation scale bench-gate bench-allocs profile
-.PHONY: bench-backlog bench-bucket bench-compression bench-tiered pressure cluster-scale
+.PHONY: bench-backlog bench-bucket bench-compression bench-tiered bench-trash pressure cluster-scale
 .PHONY: bench-all bench-serial bench-disk bench-actions bench-large-bucket
 
 bench-mixed bench-compare bench-backlog bench-federation bench-storm: export FIREMQ_RABBITMQ_DIR := $(CURDIR)/.cache/rabbitmq-4.3
 
 # The runs behind BENCHMARKS.md. The first four rewrite their tables, and the others only print figures.
-PARTS = compare mixed backlog growth storm tiered bucket compression federation actions serial
+PARTS = compare mixed backlog growth storm tiered bucket compression federation actions trash serial
 
 ## Benchmark: All of BENCHMARKS.md in one run, or some PARTS; saves each output in .cache/bench (needs root)
 bench-all:
@@ -54,6 +54,11 @@ bench-disk: test-binary
 ## Benchmark: Previews, purges and moves of a million messages
 bench-actions: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test -C test ./scale -run='^$$' -bench=Actions -benchtime=1x
+
+## Benchmark: Purges, restores and a full queue with the trash, paired with release PREVIOUS
+bench-trash: test-binary .cache/bin/firemq-$(PREVIOUS)
+	FIREMQ_BIN=$(TEST_BIN) FIREMQ_PREVIOUS_BIN=$(TEST_BIN)-$(PREVIOUS) \
+		go test -C test ./scale -run='^$$' -bench=Trash -benchtime=5x -timeout=60m -size=256
 
 ## Benchmark: Thousands of clients that connect at once, and the pause at a change of the leader
 bench-storm: oracle-next-deps test-binary

@@ -53,6 +53,8 @@ var clusterFaults = []fault{
 	{name: "transfer leadership", inject: transferLeadership},
 	{name: "drain", inject: drain},
 	{name: "backup", inject: backUp},
+	{name: "undo of a purge", inject: undoAcrossFailovers("/contents")},
+	{name: "undo of a deletion", inject: undoAcrossFailovers("")},
 	{name: "hung bucket", inject: failBucket(buckettest.Hang)},
 	{name: "unavailable bucket", inject: failBucket(buckettest.Unavailable)},
 	{name: "lost responses of the bucket", inject: failBucket(buckettest.LostResponse)},

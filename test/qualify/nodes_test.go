@@ -111,6 +111,9 @@ func (n *node) start() {
 		flags = append(flags, "--node-name", n.Name, "--cluster-listen", fmt.Sprint(n.Options.Host.IP, ":", peerPort),
 			"--cluster-peers", strings.Join(peers, ","), "--cluster-secret-file", n.c.secret)
 	}
+	if n.Options.Binary == brokertest.Binary(n.c) { // the data can be that of the previous release
+		flags = append(flags, "--trash-keep=24h")
+	}
 	n.Options.Flags = flags
 	log := n.log()
 	n.Start(n.c)
@@ -225,8 +228,8 @@ func (c *campaign) others(n *node) []*node {
 	return slices.DeleteFunc(slices.Clone(c.members), func(member *node) bool { return member == n })
 }
 
-// automaticVersion is the cluster version after an upgrade of nodes with a Kafka listener.
-const automaticVersion = 9
+// automaticVersion is the cluster version after an upgrade of nodes with --trash-keep.
+const automaticVersion = 10
 
 // upgrade replaces the binary of one broker after the other, under load. While the releases are
 // mixed, each of them leads and is killed.

@@ -29,12 +29,17 @@ func (w *workload) withLeaderChannel(use func(*amqp.Channel)) {
 
 func (w *workload) fillOldBacklog() {
 	w.declare(w.c.healthy(), oldQueue, false, nil)
+	w.publishBodies(oldQueue, oldMessages)
+}
+
+// publishBodies publishes the first count results of oldBody.
+func (w *workload) publishBodies(queue string, count int) {
 	w.withLeaderChannel(func(ch *amqp.Channel) {
 		must.Succeed(w.c, ch.Confirm(false))
-		for i := range oldMessages {
+		for i := range count {
 			m := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: oldBody(i)}
-			if !must.Get(ch.PublishWithDeferredConfirm("", oldQueue, false, false, m))(w.c).Wait() {
-				w.c.Fatalf("message %d of the old backlog was not confirmed", i)
+			if !must.Get(ch.PublishWithDeferredConfirm("", queue, false, false, m))(w.c).Wait() {
+				w.c.Fatalf("message %d of the queue %s was not confirmed", i, queue)
 			}
 		}
 	})
