@@ -126,3 +126,40 @@ func verifyUndeleteImage(t *testing.T, disk *vfs.Mem, possible [][]string, defin
 	}
 	n.same("definitions", n.definitions(), definitions)
 }
+
+// A restore can overtake the deletion that it undoes, and a checkpoint can fall between their steps.
+func TestDeletedObjectsUnderConcurrentRequests(t *testing.T) {
+	n := newDirNode(t)
+	n.furnish()
+	b, definitions := n.b, n.definitions()
+	restore := func(c *Conn) {
+		for _, name := range []string{"q", "t"} {
+			b.trash.Restore(c, TrashFilter{Name: name}, &Transfer{Browse: Browse{From: Before(StageReady), Limit: 9}})
+		}
+	}
+	var running sync.WaitGroup
+	for _, request := range []func(*Conn){restore, restore, func(c *Conn) {
+		c.DeleteQueue("q", false, false)
+		c.DeleteSuperStream("t")
+	}, func(*Conn) {
+		n.saveFiles()
+		_, _, _ = b.store.Checkpoint(false) // a queue can be too busy
+	}} {
+		running.Go(func() {
+			for range 100 {
+				c, _ := b.Administer("/")
+				request(c)
+				c.EndTurn()
+				c.Close()
+				<-b.Settled()
+			}
+		})
+	}
+	running.Wait()
+	n.kill()
+	b = n.b
+	restore(n.Conn)
+	n.commit()
+	n.same("definitions", n.definitions(), definitions)
+	n.expectFurnished()
+}
