@@ -21,13 +21,6 @@ func init() {
 
 type simStore struct{ *datadir.Dir }
 
-func (s simStore) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
-	if o.Trash.Enabled != nil {
-		s.Trash = datadir.TrashOn
-	}
-	return s.Dir.Open(o)
-}
-
 func (s simStore) Save(snapshot *broker.Snapshot) error {
 	return s.Dir.Save(context.Background(), snapshot)
 }

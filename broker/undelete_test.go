@@ -50,8 +50,7 @@ func (n *dirNode) options() Options {
 		Now: n.clock.Load, Codecs: map[message.Encoding]message.Codec{message.AMQP: plainCodec{}},
 		tuning: tuning{segmentBytes: 64 << 10, queueResident: 1, queueKeep: 1},
 		Trash: TrashOptions{
-			Enabled: func() bool { return true },
-			Limits:  func() (bytes, memory, margin int64) { return 1 << 40, 1 << 40, trashHeadroom + n.room.Load() },
+			Limits: func() (bytes, memory, margin int64) { return 1 << 40, 1 << 40, trashHeadroom + n.room.Load() },
 		},
 	}
 }
@@ -62,7 +61,7 @@ func (n *dirNode) open() {
 			(*f)()
 		}
 		return nil
-	}}, "data")
+	}}, "data", true)
 	b, recovered, err := n.files.Open(n.options())
 	n.must(err)
 	n.recovered = recovered
@@ -148,7 +147,7 @@ func eachInterruption(t *testing.T, f func(n *dirNode, interrupt func())) {
 		"repair": func(n *dirNode) {
 			n.reopen(func() {
 				n.must(vfs.WriteFile(n.disk, file, []byte("{")))
-				n.must(NewSimStore(n.disk, "data").RepairAll(n.options()))
+				n.must(NewSimStore(n.disk, "data", true).RepairAll(n.options()))
 			})
 		},
 	} {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"testing"
 
@@ -11,10 +12,13 @@ import (
 	"github.com/firemq/firemq/broker/internal/inventory"
 	"github.com/firemq/firemq/broker/internal/topics"
 	"github.com/firemq/firemq/broker/internal/trash"
+	"github.com/firemq/firemq/internal/leak"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/route"
 )
+
+func TestMain(m *testing.M) { os.Exit(leak.Main(m.Run)) }
 
 // sample returns the object "t" with the kept queues 2*id and 2*id+1.
 func sample(id uint64, kind inventory.Kind) catalog.Deleted {
