@@ -22,7 +22,7 @@ type SimStore interface {
 }
 
 // NewSimStore is set by simulation_store_test.go.
-var NewSimStore func(fs vfs.FS, path string) SimStore
+var NewSimStore func(fs vfs.FS, path string, trash bool) SimStore
 
 const (
 	simData    = "data"
@@ -142,7 +142,7 @@ func (s *simulation) loseSegment(clean bool) {
 	// After a crash, an older copy of the last segment looks like an earlier crash.
 	s.tamper(true, clean && s.r.IntN(2) == 0)
 	s.now.Add(simLongest + 1)
-	store := NewSimStore(s.fs, simData)
+	store := NewSimStore(s.fs, simData, false)
 	b, _, err := store.Open(s.options())
 	if _, ok := errors.AsType[*UnknownQueuesError](err); ok {
 		s.must(store.RepairAll(s.options()))

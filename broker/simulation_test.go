@@ -247,15 +247,12 @@ func (s *simulation) open() {
 		return nil
 	}}
 	s.t.Logf("opening %v %v, clean: %v", simFiles(s.fs, true), simFiles(s.fs, false), s.clean)
-	s.store = NewSimStore(s.faults, simData)
+	s.store = NewSimStore(s.faults, simData, s.seed%2 == 1)
 	s.readFault.Store(nil)
 	if s.r.IntN(3) == 0 {
 		s.breakReads(30)
 	}
 	o, injected := s.options(), s.injected.Load()
-	if s.seed%2 == 1 {
-		o.Trash.Enabled = func() bool { return true }
-	}
 	o.OnReplayed = func(bool, []journal.Damage) error { s.readFault.Store(nil); return nil }
 	b, rec, err := s.store.Open(o)
 	if err != nil && s.injected.Load() > injected {
