@@ -67,11 +67,7 @@ func (b *Broker) futureVHost(name string, u *PolicyUpdate) *VHost {
 func (q *Queue) measureRoom(cfg *queue.Config, a moves.Arrival, f *moves.Forecast) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	later, laterBytes := 0, int64(0)
-	if cfg.Overflow == queue.DropHead { // delayed messages push others out when they are due
-		c := q.counts()
-		later, laterBytes = c.Delayed-c.Retries, c.DelayedBytes-c.RetryBytes
-	}
+	later, laterBytes := q.readyLater(cfg)
 	f.NeedsBytes = a.Bytes == moves.None && cfg.MaxBytes != queue.None
 	f.Room = sort.Search(a.Messages, func(before int) bool {
 		n := before + 1
@@ -89,6 +85,15 @@ func (q *Queue) measureRoom(cfg *queue.Config, a moves.Arrival, f *moves.Forecas
 	case f.Room < a.Messages:
 		f.Limit = fmt.Sprint("max-length-bytes of ", cfg.MaxBytes)
 	}
+}
+
+// readyLater counts the delayed messages that push others out when they are due. q.mu must be held.
+func (q *Queue) readyLater(cfg *queue.Config) (n int, bytes int64) {
+	if cfg.Overflow != queue.DropHead {
+		return 0, 0
+	}
+	retries, retryBytes := q.sm.Retries()
+	return q.sm.Delayed() - retries, q.sm.DelayedBytes() - retryBytes
 }
 
 // Tally returns the counts from which a migration learns what has become of its messages. The first

@@ -23,6 +23,7 @@ func (q *Queue) deadLettersExcess() bool     { return forecast.DeadLettersExcess
 
 func (q forecastSource) Object() Object        { return q.object() }
 func (q forecastSource) Durable() bool         { return q.durable }
+func (q forecastSource) AutoDelete() bool      { return q.autoDelete }
 func (q forecastSource) Settings() *effective  { return q.settings.Load() }
 func (q forecastSource) IsLimitedStream() bool { return q.isLimitedStream() }
 
@@ -43,8 +44,7 @@ func (q forecastSource) RouteDeadLetter(m *message.Message, reason queue.Reason,
 }
 
 func (q forecastSource) QueuesBehind(exchange string) map[string]bool {
-	_, names := new(routeChange).follow(q.b, q.vhost, exchange)
-	return names
+	return new(routeChange).follow(q.b, q.vhost, routeThrough(exchange)).remaining
 }
 
 func (q forecastSource) StreamRoom(s *effective) forecast.StreamRoom {

@@ -172,6 +172,11 @@ func (m *lossModel) previewed(s *modelStep, action func(*Review) *Error) {
 	if s.preview[0] < r.Lost { // "whose own limits then apply"
 		s.preview[1] += len(m.bodies(func(msg modelMessage) bool { return msg.queue == "dead" }))
 	}
+	for _, e := range effects {
+		if strings.Contains(e.String(), "that will expire") { // TestSimulationOfLaterLosses waits for that
+			s.preview[0] -= e.Lost.Total()
+		}
+	}
 	if len(s.deleted) == 0 && slices.ContainsFunc(modelQueues, m.hasIdleConsumer) {
 		s.preview[0] = 0
 	}

@@ -96,8 +96,7 @@ func (m *lossModel) settle() {
 		m.commit()
 		previous, busy := last, false
 		last = fmt.Sprint(m.b.Removed())
-		for _, name := range modelQueues {
-			q := m.find(name)
+		for _, q := range m.b.queuesOf("/") {
 			q.mu.Lock()
 			busy = busy || q.limbo > 0 || q.waiting
 			if at := q.sm.NextExpiry(); at != 0 && at <= m.clock.Load() { // the timer may be set 1 ms ahead

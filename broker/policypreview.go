@@ -23,6 +23,13 @@ func (u *PolicyUpdate) Review(r *Review) *Error {
 		f.Rerouted = slices.ContainsFunc(u.Bindings, func(b route.Binding) bool { return b.VHost == v.name && !u.b.routes.Has(b) })
 		u.previewVHost(f, r, v, changes)
 	}
+	linksOnly := map[string]bool{}
+	for _, p := range u.Parameters {
+		if u.changes[p.VHost] == nil && !linksOnly[p.VHost] {
+			linksOnly[p.VHost] = true
+			r.addStranded(u.b, p.VHost, routeChange{parameters: u.Parameters})
+		}
+	}
 	r.addForecast(f)
 	return r.Approve()
 }
@@ -35,7 +42,8 @@ func (u *PolicyUpdate) previewVHost(f *forecast.Forecast, r *Review, v *VHost, c
 		future.policies.Apply(c)
 	}
 	exchanges, queues := u.b.affectedBy(v, changes)
-	u.previewExchanges(f, r, future, exchanges)
+	change := &routeChange{alternates: map[string]string{}, declares: u.Imported, policies: future, parameters: u.Parameters}
+	u.previewExchanges(f, r, change, exchanges)
 	feeders := sync.OnceValue(func() []forecast.Source { return forecastSources(u.b.withWaitingMessages(v.name)) })
 	var pace pacer
 	for _, q := range queues {
@@ -46,10 +54,12 @@ func (u *PolicyUpdate) previewVHost(f *forecast.Forecast, r *Review, v *VHost, c
 		f.ApplyPolicies(forecastSource{q}, feeders)
 		pace.count()
 	}
+	u.b.newOutlook(f, v.name, change).addTo(r)
 }
 
-func (u *PolicyUpdate) previewExchanges(f *forecast.Forecast, r *Review, future *VHost, exchanges []ExchangeRef) {
-	change, effects := routeChange{alternates: map[string]string{}}, map[string]Effect{}
+func (u *PolicyUpdate) previewExchanges(f *forecast.Forecast, r *Review, change *routeChange, exchanges []ExchangeRef) {
+	future := change.policies
+	effects := map[string]Effect{}
 	var pace pacer
 	for _, x := range exchanges {
 		before, after := x.View(), future.governing(u.b, policy.Exchanges, x.Name())

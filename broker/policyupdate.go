@@ -23,6 +23,8 @@ type PolicyUpdate struct {
 
 	// Bindings are those that the caller adds between Commit and Apply.
 	Bindings []route.Binding
+	// Parameters are those that the caller sets after Apply.
+	Parameters []Parameter
 	// Imported is like QueueDeclare.Imported.
 	Imported bool
 }

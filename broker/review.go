@@ -40,6 +40,10 @@ func (r *Review) Approve(effects ...Effect) *Error {
 		r.Add(e)
 	}
 	switch {
+	case r.Exceeded() && r.Uncounted:
+		r.Stopped = true
+		return refuse(PreconditionFailed, "the loss cannot be counted, because the backlog of a federation link or a shovel is unknown; "+
+			"nothing was changed. Preview the action, and then omit the limit")
 	case r.Exceeded():
 		r.Stopped = true
 		return refuse(PreconditionFailed, "the action would lose %s, but the limit is %d; nothing was changed. Preview it again, or raise the limit",
@@ -52,8 +56,8 @@ func (r *Review) Approve(effects ...Effect) *Error {
 	return nil
 }
 
-// Exceeded reports whether the action loses more than MaxLost.
-func (r *Review) Exceeded() bool { return r.MaxLost != nil && r.Lost > *r.MaxLost }
+// Exceeded reports whether the action can lose more than MaxLost.
+func (r *Review) Exceeded() bool { return r.MaxLost != nil && (r.Uncounted || r.Lost > *r.MaxLost) }
 
 // canStop is false if an action need not compute effects that are expensive.
 func (r *Review) canStop() bool { return r != nil && (r.DryRun || r.MaxLost != nil) }
@@ -83,6 +87,7 @@ func (r *Review) addVHost(b *Broker, name string) {
 	for c := range b.VHostContents(name) {
 		r.Add(Effect{Object: c.Object, Deleted: c.Kind != inventory.MQTTTopics, Lost: c.Messages})
 	}
+	r.addStranded(b, name, routeChange{endsVHost: true})
 }
 
 // addExchange adds the deletion of an exchange, and of the streams that are its partitions.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/firemq/firemq/broker/internal/forecast"
 	"github.com/firemq/firemq/broker/internal/inventory"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
@@ -32,6 +33,8 @@ func (x *transfer) admit(q *Queue, hasRoom bool, displaced int) *Error {
 	fix := "; the remaining messages stay in the source queue." + advice
 	if x.trash != nil {
 		fix = "; the remaining messages stay in the trash." + advice
+	} else if x.from == nil { // an import
+		fix = ". %s, or add --allow-drops"
 	}
 	switch {
 	case x.stopped[q] != nil:
@@ -97,12 +100,13 @@ func (x *transfer) NeedsBodies() bool {
 	if x.Deed == Delete || x.Stopped() {
 		return false
 	}
-	// A preview needs them for the origin, the priority, the size in a stream or a dead letter's route.
+	// A preview needs them for the origin, the priority, the delivery mode, the size in a stream or a
+	// dead letter's route.
 	if x.forecast == nil || x.Deed == Replay || x.AllowDrops {
 		return true
 	}
 	to := x.queue(x.To).q
-	return to.IsStream() || x.guardsLosses() && to.deadLettersExcess()
+	return to.IsStream() || x.guardsLosses() && to.deadLettersExcess() || forecast.LosesPersistence(forecastSource{x.from}, forecastSource{to})
 }
 
 // preview adds a message to the forecast instead of the batch.
@@ -110,7 +114,7 @@ func (x *transfer) preview(m *Browsed, pick *picked) {
 	f := x.forecast
 	to := x.futuresOf(f, pick)
 	if f.Guarded() && x.NeedsBodies() && m.Msg != nil && f.AddWithoutLoss(m.Msg, pick.place, to) {
-		x.result.Done++
+		x.previewed(m, to)
 		return
 	}
 	var e *Error
@@ -123,13 +127,22 @@ func (x *transfer) preview(m *Browsed, pick *picked) {
 		x.fail(e)
 		return
 	}
-	x.result.Done++
+	x.previewed(m, to)
 	for _, p := range to {
 		if x.AllowDrops {
 			x.result.Dropped += p.AddWithDrops(m.Msg, pick.place)
 		} else {
 			p.Add(m.Size)
 		}
+	}
+}
+
+// previewed counts a message that the destinations accept.
+func (x *transfer) previewed(m *Browsed, to []*forecast.Queue) {
+	x.result.Done++
+	expires := m.Expiry != 0 && (m.Msg == nil || m.Msg.Expiration >= 0)
+	for _, p := range to {
+		p.Inspect(forecastSource{x.from}, m.Msg, expires)
 	}
 }
 
@@ -146,6 +159,7 @@ func (x *transfer) endPreview(r *Review) *Error {
 	if others.Total() > 0 {
 		source.Note("The action skips its messages that are not ready (%s).", others)
 	}
+	x.c.b.newOutlook(x.forecast, x.from.vhost, new(routeChange)).addTo(r)
 	r.addForecast(x.forecast)
 	return r.Approve()
 }

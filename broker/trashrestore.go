@@ -262,6 +262,7 @@ func (q *Queue) stillTrashed(batch []picked) []picked {
 // endPreview is transfer.endPreview for a restore, whose source loses nothing.
 func (r *trashReader) endPreview(x *transfer, review *Review) *Error {
 	x.forecast.Of(forecastSource{x.queue(x.To).q}).Note("It receives %s from the trash.", inventory.Messages(x.result.Done))
+	r.b.newOutlook(x.forecast, r.vhost, new(routeChange)).addTo(review)
 	review.addForecast(x.forecast)
 	return review.Approve()
 }

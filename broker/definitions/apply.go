@@ -12,6 +12,7 @@ import (
 func (m *importer) planPolicies() *broker.PolicyUpdate {
 	u := broker.NewPolicyUpdate(m.b)
 	u.Bindings = slices.Clone(m.bindings)
+	u.Parameters = m.links
 	u.Imported = true
 	for _, p := range m.policies {
 		if e := u.Put(p); e != nil {
@@ -24,6 +25,7 @@ func (m *importer) planPolicies() *broker.PolicyUpdate {
 // apply makes what was read. All of it was checked: an error is a change that somebody else made meanwhile, or
 // a broker that stops.
 func (m *importer) apply(policies *broker.PolicyUpdate, r *broker.Review) error {
+	m.reviewRevocations(r)
 	if e := policies.Review(r); e != nil {
 		return e
 	}

@@ -27,7 +27,7 @@ type ImportOptions struct {
 	DryRun bool   // validate and report, but change nothing
 	Strict bool   // treat warnings as errors
 	User   string // who imports, for the events about users and permissions
-	// Review receives the effects of the document's policies on existing queues. It may be nil.
+	// Review receives the effects of the document on existing messages. It may be nil.
 	Review *broker.Review
 }
 

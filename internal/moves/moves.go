@@ -15,6 +15,14 @@ const (
 	None = -1
 )
 
+// GuardProperty is the client property with which an import asks the broker to refuse a publish that
+// would drop a message. The other constants are its values.
+const (
+	GuardProperty = "transfer_guard"
+	GuardOn       = "on"
+	GuardDefault  = "default" // on, unless the broker has --transfer-guard off
+)
+
 // ShovelName is the name under which a queue's pass appears among the shovels.
 func ShovelName(queue string) string {
 	if name := "firemq-migrate." + queue; len(name) <= 255 {

@@ -32,6 +32,7 @@ type Forecast struct {
 	now       int64                         // Unix ms
 	settings  map[Source]*catalog.Effective // of the queues whose policies change
 	untrimmed map[Source]bool               // those of them that shrink, and get their limits only in their turn
+	unblocked map[Source]int                // retained dead letters that a target now accepts
 	queues    map[Source]*Queue
 	order     []*Queue
 	reached   map[inventory.Object]map[string]bool // the queues behind an exchange; see Feeds
@@ -69,6 +70,8 @@ type outcome struct {
 	growth      int // added, minus those that have left the trial
 	growthBytes int64
 	retained    int // the part of DeadLettered that no target accepts yet
+	expiring    int // the part of added that can have a TTL of its own
+	transient   int // the part of added that no longer survives a restart
 }
 
 // arrival has the arguments of Trial.Publish.
@@ -84,7 +87,7 @@ const maxUntried = 1024
 // New returns a forecast in which time stands still at now, in Unix ms.
 func New(now int64) *Forecast {
 	return &Forecast{
-		now: now, Deadline: time.Now().Add(Timeout), Keys: dedup.Trial{},
+		now: now, Deadline: time.Now().Add(Timeout), Keys: dedup.Trial{}, unblocked: map[Source]int{},
 		settings: map[Source]*catalog.Effective{}, untrimmed: map[Source]bool{}, queues: map[Source]*Queue{},
 		lineages: make([]lineage, 1), lineageIDs: map[lineage]uint16{}, reached: map[inventory.Object]map[string]bool{},
 	}
@@ -117,19 +120,6 @@ func (f *Forecast) Report(add func(inventory.Effect)) {
 			p.noteLifetime()
 		}
 		add(p.Effect)
-	}
-}
-
-// noteLifetime warns of settings that remove the added messages later.
-func (p *Queue) noteLifetime() {
-	if ttl := p.settings.Config.MessageTTL; ttl > 0 {
-		p.Note("Its messages expire after %d ms.", ttl)
-	}
-	if p.f.Guarded() && p.q.IsLimitedStream() {
-		p.Note("Its size limit can then remove older messages, as after any publish.")
-	}
-	if !p.q.Durable() {
-		p.Note("It is not durable, so a restart deletes its messages.")
 	}
 }
 
@@ -171,8 +161,8 @@ func (p *Queue) HasRoom(size int) bool {
 	return sm.HasRoom(&p.settings.Config, p.growth+1, p.growthBytes+int64(size))
 }
 
-// fits reports whether one more message stays in the queue, together with all ready ones.
-func (p *Queue) fits(size int) bool {
+// Fits reports whether one more message stays in the queue, together with all ready ones.
+func (p *Queue) Fits(size int) bool {
 	return !p.Bounded() || p.settings.Config.MessageTTL != 0 && p.HasRoom(size)
 }
 
@@ -227,7 +217,7 @@ func (p *Queue) streamRoom() StreamRoom {
 // enqueue is force for a queue that is not a stream.
 func (p *Queue) enqueue(a *message.Attributes, size int, from queue.Source) {
 	// A guarded transfer has a forecast for each batch, so it copies only the queues that overflow.
-	postpone := p.f.Guarded() && p.trial == nil && len(p.untried) < maxUntried && p.fits(size)
+	postpone := p.f.Guarded() && p.trial == nil && len(p.untried) < maxUntried && p.Fits(size)
 	p.Add(size)
 	switch {
 	case !p.Bounded():
@@ -308,6 +298,7 @@ func (p *Queue) deadLetter(d *queue.Dead) (forwarded, certain bool) {
 			target.storeDeadLetter(route)
 			forwarded = true
 		case overflow == queue.DropHead || target.HasRoom(len(m.Body())):
+			target.Inspect(p.q, m, false)
 			target.force(m, source)
 			forwarded = true
 		case overflow == queue.RejectPublishDLX && target.settings.DeadLetterExchange != nil:

@@ -46,6 +46,7 @@ func (q *fake) Object() inventory.Object {
 }
 
 func (q *fake) Durable() bool                            { return true }
+func (q *fake) AutoDelete() bool                         { return false }
 func (q *fake) Settings() *catalog.Effective             { return q.settings }
 func (q *fake) IsLimitedStream() bool                    { return q.room != nil }
 func (q *fake) LockState() *queue.Queue                  { return &q.sm }

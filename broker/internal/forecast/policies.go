@@ -1,8 +1,6 @@
 package forecast
 
 import (
-	"cmp"
-
 	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/internal/inventory"
 	"github.com/firemq/firemq/broker/message"
@@ -81,48 +79,30 @@ func (p *Queue) reconfigure(old *catalog.Effective, feeders func() []Source) {
 	}
 	remaining := held.Total() - p.Lost.Total() - p.DeadLettered
 	if lowered(old.Config.Expires, s.Config.Expires) {
-		p.warn(remaining, "It will be deleted with %s once it is unused for %d ms.", s.Config.Expires)
+		p.Warn(remaining, "It will be deleted with %s once it is unused for %d ms.", s.Config.Expires)
 	}
 	if lowered(old.Config.DeliveryLimit, s.Config.DeliveryLimit) {
-		p.warn(remaining, "For its %s, earlier deliveries count toward the new delivery limit of %d.", s.Config.DeliveryLimit)
+		p.Warn(remaining, "For its %s, earlier deliveries count toward the new delivery limit of %d.", s.Config.DeliveryLimit)
 	}
-	if dropsSooner(&old.Config, &s.Config) {
-		later := held[inventory.Delayed] + held[inventory.Retrying] + held[inventory.Unacked]
-		later += p.receiveWaiting(feeders(), old.Config.Overflow != queue.DropHead && s.Config.Overflow == queue.DropHead)
-		p.warn(later, "The limit can drop more later, because up to %s can still become ready or arrive from other objects.")
+	if old.Config.Overflow != queue.DropHead && s.Config.Overflow == queue.DropHead && p.Bounded() {
+		p.receiveRetained(feeders())
 	}
 }
 
 func lowered(before, after int64) bool { return after >= 0 && (before < 0 || after < before) }
 
-func dropsSooner(old, cfg *queue.Config) bool {
-	tighter := old.Overflow != queue.DropHead || lowered(old.MaxLength, cfg.MaxLength) || lowered(old.MaxBytes, cfg.MaxBytes)
-	return cfg.Overflow == queue.DropHead && cfg.Bounded() && tighter || cfg.MessageTTL == 0 && old.MessageTTL != 0
-}
-
-// warn notes that n messages are at risk. Their number is the first argument of format.
-func (p *Queue) warn(n int, format string, args ...any) {
-	if n > 0 {
-		p.AtRisk = max(p.AtRisk, n)
-		p.Note(format, append([]any{inventory.Messages(n)}, args...)...)
-	}
-}
-
-// receiveWaiting returns the number of messages that other objects may pass to the queue later. If it
-// stops rejecting publishes, those that they retain arrive at once instead.
-func (p *Queue) receiveWaiting(feeders []Source, unblocks bool) (later int) {
+// receiveRetained adds the messages that other objects retain for a queue that stops rejecting them.
+func (p *Queue) receiveRetained(feeders []Source) {
 	for _, q := range feeders {
-		if !p.f.Feeds(q, cmp.Or(p.f.settings[q], q.Settings()), p.q) {
+		if !p.f.Feeds(q, p.f.SettingsOf(q), p.q) {
 			continue
 		}
-		counts, held := q.Counts(), q.Contents().Messages
-		later += held[inventory.Held] + held[inventory.DeadLetters]
-		for i := 0; unblocks && i < counts.DeadLetters; i++ {
+		counts := q.Counts()
+		p.f.unblocked[q] = counts.DeadLetters
+		for range counts.DeadLetters {
 			p.enqueue(new(message.Attributes), int(counts.DeadLetterBytes)/counts.DeadLetters, queue.Source{})
-			later--
 		}
 	}
-	return later
 }
 
 // Feeds reports whether the dead letters of a queue, or the messages of a holder, can reach target.

@@ -15,6 +15,7 @@ type Source interface {
 	// These take no lock.
 	Object() inventory.Object
 	Durable() bool
+	AutoDelete() bool
 	Settings() *catalog.Effective
 	IsLimitedStream() bool
 

@@ -67,7 +67,7 @@ func (f *Forecast) AddWithoutLoss(m *message.Message, place queue.Place, to []*Q
 		switch {
 		case p.lossy, p.Displaces(1, size) > 0:
 			return false
-		case p.fits(size):
+		case p.Fits(size):
 		case !DeadLettersExcess(p.q), cfg.Overflow != queue.DropHead && !p.HasRoom(size):
 			return false
 		default:

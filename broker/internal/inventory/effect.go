@@ -12,9 +12,10 @@ type Effect struct {
 	Object
 	Deleted      bool // the object itself
 	Lost         Inventory
-	Uncertain    int // the part of Lost that may reach a dead-letter queue instead
-	DeadLettered int // messages that leave the object and reach another queue
-	AtRisk       int // messages that can be lost later; a note says how
+	Uncounted    bool // further messages can be lost, whose number is unknown
+	Uncertain    int  // the part of Lost that may reach a dead-letter queue instead
+	DeadLettered int  // messages that leave the object and reach another queue
+	AtRisk       int  // messages that can be lost later; a note says how
 	Notes        []string
 }
 
@@ -28,6 +29,7 @@ func (e *Effect) Note(format string, args ...any) {
 
 var subjects = map[Kind]string{
 	Queue: "Queue", Stream: "Stream", Topic: "Topic", Exchange: "Exchange", VHost: "Vhost", MQTTTopics: "MQTT topic filter",
+	FederationLink: "A federation link of exchange", Shovel: "Shovel",
 }
 
 // String describes the effect in complete sentences.
@@ -44,6 +46,8 @@ func (e Effect) String() string {
 		text += " is deleted."
 	case lost > 0:
 		text += fmt.Sprintf(" loses %s (%s).", Messages(lost), e.Lost)
+	case e.Uncounted:
+		text += " can lose an unknown number of messages."
 	case e.AtRisk > 0:
 		text += " loses no messages immediately."
 	default:
@@ -71,7 +75,8 @@ const MaxEffects = 1000
 
 // Report collects the effects of one action. It keeps the most harmful ones, and counts all.
 type Report struct {
-	Lost, AtRisk int // messages
+	Lost, AtRisk int  // messages
+	Uncounted    bool // of any effect
 
 	count   int
 	effects []Effect
@@ -81,6 +86,7 @@ type Report struct {
 func (r *Report) Add(e Effect) {
 	r.Lost += e.Lost.Total()
 	r.AtRisk += e.AtRisk
+	r.Uncounted = r.Uncounted || e.Uncounted
 	r.count++
 	r.effects = append(r.effects, e)
 	if len(r.effects) == 2*MaxEffects {

@@ -96,6 +96,9 @@ const (
 	Exchange   Kind = "exchange"
 	VHost      Kind = "vhost"
 	MQTTTopics Kind = "mqtt_topics" // named by a topic filter
+
+	FederationLink Kind = "federation_link" // named by its exchange
+	Shovel         Kind = "shovel"
 )
 
 // Object is a place that can hold messages.

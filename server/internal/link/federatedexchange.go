@@ -134,9 +134,11 @@ func (s *exchangeSource) start(ctx context.Context, t *transfer) error {
 	return s.consume(ctx, t, nil)
 }
 
+func queueNames(name string) [2]string { return [2]string{name, name + " 2"} }
+
 // findQueues looks for the two queues that a link can have.
 func findQueues(ctx context.Context, c *client.AMQP091, name string) (names [2]string, found [2]bool, err error) {
-	names = [2]string{name, name + " 2"}
+	names = queueNames(name)
 	for i := range names {
 		var counts amqp.QueueDeclareOk
 		found[i], err = exists(ctx, c, passiveQueue(names[i]), &counts)

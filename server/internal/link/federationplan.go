@@ -57,13 +57,21 @@ type selection struct {
 	options  linkdef.Options
 }
 
-func planFederation(h *Host, parameters []broker.Parameter) (plan federationPlan) {
+func planFederation(h *Host, parameters []broker.Parameter) federationPlan {
 	objects := h.Broker.Federated()
 	if len(objects) == 0 {
-		return plan
+		return federationPlan{}
 	}
-	plan.byObject = map[objectKey][]federationDefinition{}
 	clusterName := h.Broker.ClusterName()
+	plan := planLinks(objects, parameters, clusterName)
+	if len(plan.links) > 0 {
+		pinClusterName(h.Broker, clusterName)
+	}
+	return plan
+}
+
+func planLinks(objects []broker.Federated, parameters []broker.Parameter, clusterName string) (plan federationPlan) {
+	plan.byObject = map[objectKey][]federationDefinition{}
 	selections := map[[2]string][]selection{} // by vhost and policy
 	planned := map[linkKey]bool{}
 	for _, object := range objects {
@@ -85,9 +93,6 @@ func planFederation(h *Host, parameters []broker.Parameter) (plan federationPlan
 	slices.SortStableFunc(plan.missing, func(a, b linkdef.MissingUpstream) int {
 		return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Policy, b.Policy), cmp.Compare(a.Upstream, b.Upstream))
 	})
-	if len(plan.links) > 0 {
-		pinClusterName(h.Broker, clusterName)
-	}
 	return plan
 }
 

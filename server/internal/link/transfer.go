@@ -143,6 +143,7 @@ func (t *transfer) advance(ctx context.Context, tick bool) (done bool, err error
 		t.forward()
 	}
 	t.pending.Store(int64(t.window.Len()))
+	t.received.Store(int64(t.window.Len() + t.inbox.Len()))
 	if t.dest != nil {
 		t.flush()
 	}
@@ -212,6 +213,7 @@ func (t *transfer) close(ctx context.Context, finished bool) {
 		t.origin().Release(t.inbox.All())
 	}
 	t.pending.Store(0)
+	t.received.Store(0)
 	t.refused.Store(nil)
 }
 

@@ -62,6 +62,7 @@ type worker struct {
 
 	forwarded, discarded, setAsideCount, pending atomic.Int64
 	refused                                      atomic.Pointer[Refusal]
+	received                                     atomic.Int64 // pending, plus the deliveries that are not published yet
 
 	mu     sync.Mutex
 	status status

@@ -1,0 +1,101 @@
+package broker
+
+import (
+	"slices"
+
+	"github.com/firemq/firemq/broker/internal/commit"
+	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/internal/dedup"
+	"github.com/firemq/firemq/internal/moves"
+)
+
+// A client that imports messages asks for the guard of a transfer with moves.GuardProperty. The
+// broker decides, because only it knows the destinations and their limits. The guard is a transfer
+// without a source, and belongs to the connection's reader.
+
+// newImportGuard returns nil if the connection's publishes may drop messages.
+func newImportGuard(c *Conn) *transfer {
+	mode, _ := c.info.Properties.Get(moves.GuardProperty)
+	if mode.Str != moves.GuardOn && (mode.Str != moves.GuardDefault || c.b.opt.TransferGuard == GuardOff) {
+		return nil
+	}
+	return &transfer{Transfer: new(Transfer), c: c, stopped: map[*Queue]*Error{}, streams: map[*Queue]*streamRoom{}}
+}
+
+// publishGuarded is publish for an import. Only a publish with a confirm can be refused.
+func (ch *Channel) publishGuarded(t *turn, pubs []publish) {
+	limited := func(q *Queue) bool { return q.isBounded(q.settings.Load()) || q.isLimitedStream() }
+	first := 0
+	for i := range pubs {
+		p := &pubs[i]
+		if p.seq == 0 || !slices.ContainsFunc(p.queues, limited) {
+			continue
+		}
+		ch.publish(t, pubs[first:i]) // the guard must see the room that they take
+		first = i
+		e := ch.conn.importGuard.admitImport(t, p)
+		if e == nil {
+			continue
+		}
+		first++
+		p.msg.Release()
+		ch.peer.Lock()
+		ch.addReply(commit.Reply{Seq: p.seq, Err: e})
+		ch.peer.Unlock()
+	}
+	ch.publish(t, pubs[first:])
+}
+
+// admitImport returns only the guard's own refusals. A queue that rejects publishes does so itself.
+func (x *transfer) admitImport(t *turn, p *publish) *Error {
+	for _, q := range p.queues {
+		s, size := q.settings.Load(), len(p.msg.Body())
+		switch {
+		case q.isLimitedStream():
+			x.roomIn(q).TakeChunk()
+			x.admit(q, x.roomIn(q).Take(p.msg), 0)
+		case q.isBounded(s):
+			hasRoom, displaced := q.roomFor(1, size)
+			overflows := !hasRoom || s.Config.MessageTTL == 0
+			x.mayOverflow = overflows && x.guardsLosses() && q.forwardsExcess(t, p.msg)
+			x.admit(q, hasRoom, displaced)
+		}
+		if x.stopped[q] != nil {
+			return x.stopped[q]
+		}
+	}
+	return nil
+}
+
+// roomFor returns the arguments of admit for n more messages of one size.
+func (q *Queue) roomFor(n, size int) (hasRoom bool, displaced int) {
+	cfg := &q.settings.Load().Config
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	later, laterBytes := q.readyLater(cfg)
+	bytes := int64(n) * int64(size)
+	return q.sm.HasRoom(cfg, later+n, laterBytes+bytes), q.sm.Displaces(cfg, n, bytes)
+}
+
+// forwardsExcess reports whether the message that m pushes out reaches queues that keep it. An event
+// loop cannot read that message from disk, so m stands in for it.
+func (q *Queue) forwardsExcess(t *turn, m *message.Message) bool {
+	s := q.settings.Load()
+	if s.DeadLetterExchange == nil {
+		return false
+	}
+	d := deadItem{q: q, Dead: queue.Dead{Entry: queue.Entry{Msg: m}, Reason: queue.MaxLen}}
+	route, err := routeDeadLetter(&d, &s.Settings, t.now, dedup.Trial{})
+	q.mu.Lock()
+	underway := max(q.limbo, len(t.dead)) + q.sm.Delayed() // t.dead includes those of other queues
+	q.mu.Unlock()
+	mayDrop := func(target *Queue) bool {
+		if target.role != roleQueue {
+			return target.isLimitedStream()
+		}
+		hasRoom, displaced := target.roomFor(underway+1, len(m.Body()))
+		return !hasRoom || displaced > 0 || target.settings.Load().Config.MessageTTL == 0
+	}
+	return err == nil && len(route.queues) > 0 && !slices.ContainsFunc(route.queues, mayDrop)
+}
