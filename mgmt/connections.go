@@ -202,9 +202,35 @@ func getConnection(r *request) error {
 	return r.send(fasthttp.StatusOK, jsonview.Encode(nil, one, nil)) // columns are of lists, as in RabbitMQ
 }
 
-// closing is the reason that a closed connection's client is told.
-func closing(in *ops.CloseReason) *broker.Error {
-	return &broker.Error{Kind: broker.ConnectionForced, Text: cmp.Or(in.Reason, "Closed via management plugin")}
+// closeConnections closes all of the connections or none.
+func (r *request) closeConnections(input input[ops.CloseReason], conns ...broker.ConnRef) error {
+	in, err := input.decode()
+	if err != nil {
+		return err
+	}
+	var allowDrops *bool
+	if in.AllowDrops.Present {
+		allow, err := strconv.ParseBool(in.AllowDrops.Text())
+		if err != nil {
+			return badRequest("allow-drops must be true or false")
+		}
+		allowDrops = &allow
+	} else if r.review.MaxLost != nil { // the client has said which loss it accepts
+		allowDrops = new(true)
+	}
+	guarded := r.review.AddClosing(r.s.opt.Broker, conns, allowDrops)
+	if guarded > 0 && !r.isPreview() {
+		reason := fmt.Sprintf("closing would drop %d of the requeued messages, so the client stays connected. "+
+			"Raise the limits of their queues, or add --allow-drops (?allow-drops=true)", guarded)
+		return failed(ops.WouldLoseMessages, fasthttp.StatusConflict, "conflict", reason).because(reason)
+	}
+	if e := r.review.Approve(); e != nil {
+		return refusal(e)
+	}
+	for _, c := range conns {
+		c.Close(&broker.Error{Kind: broker.ConnectionForced, Text: cmp.Or(in.Reason, "Closed via management plugin")})
+	}
+	return r.done(false)
 }
 
 func deleteConnection(r *request, input input[ops.CloseReason]) error {
@@ -212,12 +238,7 @@ func deleteConnection(r *request, input input[ops.CloseReason]) error {
 	if err != nil {
 		return err
 	}
-	in, err := input.decode()
-	if err != nil {
-		return err
-	}
-	c.Close(closing(in))
-	return r.done(false)
+	return r.closeConnections(input, c)
 }
 
 // mayTouchUser says no unless the user of the path is the one who asks, or that one has the tag or is an
@@ -246,12 +267,8 @@ func deleteUserConnections(r *request, input input[ops.CloseReason]) error {
 	if err := r.mayTouchUser(tagAdministrator); err != nil {
 		return err
 	}
-	in, err := input.decode()
-	if err != nil {
-		return err
-	}
-	r.s.opt.Broker.CloseConnections(closing(in), func(_ *broker.ConnInfo, user string) bool { return user == r.vars["user"] })
-	return r.done(false)
+	conns := slices.DeleteFunc(r.s.opt.Broker.ConnectionRefs(), func(c broker.ConnRef) bool { return c.User() != r.vars["user"] })
+	return r.closeConnections(input, conns...)
 }
 
 // channelsOf lists the channels of connections.

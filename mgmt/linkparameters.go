@@ -70,6 +70,10 @@ func (r *request) deleteLink(component string, absent ops.Code) error {
 	if !exists {
 		return missing(absent)
 	}
+	r.review.AddParameterDeletion(r.s.opt.Broker, p)
+	if e := r.review.Approve(); e != nil {
+		return refusal(e)
+	}
 	err := r.s.opt.Broker.DeleteParameter(p)
 	if err != nil {
 		return badRequest(err.Error())

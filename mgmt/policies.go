@@ -200,6 +200,9 @@ func deleteParameter(r *request) error {
 		}
 		return deletePolicy(true)(r)
 	}
+	if e := r.review.Approve(); e != nil {
+		return refusal(e)
+	}
 	r.s.opt.Broker.ReplaceVHostLimits(r.vars["vhost"], nil)
 	return r.done(false)
 }

@@ -2,6 +2,7 @@ package mgmt_test
 
 import (
 	"encoding/json"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -60,6 +61,8 @@ func startWithAllStates(t *testing.T) *client {
 	c.want(201, "PUT", "/exchanges/%2F/later", object{
 		"type": "x-delayed-message", "arguments": object{"x-delayed-type": "fanout", "x-delayed-routing": "when-due"},
 	})
+	c.fillQueue("target", 0, object{})
+	c.want(201, "POST", "/bindings/%2F/e/later/q/target", object{})
 	for range 3 {
 		c.publishWith("later", "", later)
 	}
@@ -91,6 +94,11 @@ var destructiveActions = []struct {
 	{"DELETE /policies/%2F/wide", nil, 3, "Policy 'narrow' takes over from 'wide'."},
 	{"PUT /policies/%2F/wide", lengthPolicy("wide", 2, 1), 4, "Policy 'wide' applies."},
 	{"DELETE /operator-policies/%2F/cap", nil, 0, "Operator policy 'cap' no longer applies."},
+	{"DELETE /parameters/operator_policy/%2F/cap", nil, 0, "Operator policy 'cap' no longer applies."},
+	{"DELETE /bindings/%2F/e/later/q/target/~", nil, 3, "They are dropped when they are due"},
+	{"DELETE /connections/{connection}", nil, 0, "requeues 1 message"},
+	{"DELETE /connections/username/guest", nil, 0, "requeues 1 message"},
+	{"DELETE /stream/connections/%2F/{connection}", nil, 0, "requeues 1 message"},
 	{"PUT /operator-policies/%2F/cap", lengthPolicy("cap", 0, 4), 1, "loses 1 message"},
 	{"POST /definitions", object{"vhosts": []object{{"name": "new"}}, "policies": []object{lengthPolicy("new", 3, 3)}}, 2, "'new' takes over"},
 	{"POST /all-configuration", object{"policies": []object{lengthPolicy("new", 3, 3)}}, 2, "'new' takes over"},
@@ -108,8 +116,10 @@ func TestPreviewsAndExceededLimitsChangeNothing(t *testing.T) {
 	observer := c.addUser("observer", "management").grant("/", "^$", "^$", "^$")
 	state := func() string { return c.do("GET", "/definitions", nil).body + c.do("GET", "/inventory/%2F", nil).body }
 	before := state()
+	connection := url.PathEscape(get[[]api.Connection](c, "/connections")[0].Name)
 	for _, a := range destructiveActions {
 		method, path, _ := strings.Cut(a.request, " ")
+		path = strings.Replace(path, "{connection}", connection, 1)
 		p := c.preview(method, path, a.body)
 		if p.Lost != a.lost || !strings.Contains(p.Effects[0].Description, a.says) {
 			t.Errorf("%s: %+v, want a loss of %d and %q", a.request, p, a.lost, a.says)
@@ -152,7 +162,7 @@ func TestActionsLoseWhatTheirPreviewsSaid(t *testing.T) {
 				t.Fatal(r)
 			}
 			want := 16 - a.lost
-			if a.request == "DELETE /exchanges/%2F/later" { // its messages stay until they are due
+			if a.request == "DELETE /exchanges/%2F/later" || strings.HasPrefix(path, "/bindings") { // held messages stay until they are due
 				want = 16
 			}
 			c.do("PUT", "/vhosts/%2F", object{})

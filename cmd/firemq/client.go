@@ -24,7 +24,8 @@ const defaultURL = "fire://localhost"
 type clientFlags struct {
 	url, vhost string
 	certLogin  bool
-	asJSON     bool // messages are read or printed with their exact properties
+	asJSON     bool              // messages are read or printed with their exact properties
+	properties map[string]string // client properties
 	cli.TLS
 }
 
@@ -51,6 +52,7 @@ func (f *clientFlags) connect(ctx context.Context, onFlow func(paused bool)) (*f
 		return nil, usagef("--cert-login cannot use SCRAM; remove auth from --url")
 	}
 	cfg.OnFlow, cfg.CertificateLogin = onFlow, f.certLogin
+	cfg.ClientProperties = f.properties
 	cfg.ExactTypes = f.asJSON
 	if f.vhost != "" {
 		cfg.VHost = f.vhost

@@ -31,11 +31,13 @@ type pubFlags struct {
 	mandatory   bool
 	priority    uint8
 	userID      string
+	allowDrops  bool
 }
 
 // batch is the messages of one command.
 type batch struct {
 	count    int
+	guarded  bool // the broker may refuse a message that would drop another
 	messages iter.Seq2[fire.Message, error]
 	onResult func(n uint64, err error) // see fire.PublisherOptions; may be nil
 }
@@ -79,6 +81,9 @@ publishes the first. Each goes to its own exchange and routing key, unless you g
 			if f.userID != "" {
 				return usagef("--user-id needs --json")
 			}
+			if c.Flags().Changed("allow-drops") {
+				return usagef("--allow-drops needs --json")
+			}
 			m, err := f.message(args, c)
 			if err != nil {
 				return err
@@ -101,6 +106,7 @@ publishes the first. Each goes to its own exchange and routing key, unless you g
 	flags.StringVarP(&f.file, "file", "f", "", "read the input from this `file`")
 	flags.BoolVar(&f.asJSON, "json", false, "read messages with their properties, as sub --json prints them")
 	flags.StringVar(&f.userID, "user-id", "", "with --json, the `action` for the property user_id: keep or remove")
+	flags.BoolVar(&f.allowDrops, "allow-drops", false, "with --json, continue when a full queue drops messages")
 	flags.StringArrayVarP(&f.headers, "header", "H", nil, "message header, as `key=value`; repeatable")
 	flags.StringVar(&f.contentType, "content-type", "", "content type, such as application/json")
 	flags.BoolVar(&f.persistent, "persistent", true, "publish a persistent message, which survives a restart in a durable queue")

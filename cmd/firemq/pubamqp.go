@@ -45,6 +45,10 @@ func (f *clientFlags) dialAMQP(url string, timeout time.Duration) (*amqp.Connect
 		return nil, err
 	}
 	config := amqp.Config{Vhost: f.vhost, TLSClientConfig: secure, Dial: amqp.DefaultDial(timeout)}
+	config.Properties = amqp.NewConnectionProperties()
+	for key, value := range f.properties {
+		config.Properties[key] = value
+	}
 	if f.certLogin {
 		config.SASL = []amqp.Authentication{&amqp.ExternalAuth{}}
 	}

@@ -87,6 +87,8 @@ func (s *amqpSender) awaitConfirms() (first error) {
 		}
 		var err error
 		switch {
+		case !confirm.Ack && s.guarded: // a nack has no reason
+			err = errors.New("the broker rejected a message; check the queue's length limit, or add --allow-drops if the queue may drop messages")
 		case !confirm.Ack:
 			err = errors.New("the broker rejected a message; check the queue's length limit")
 		case returned != nil && returned.Exchange == m.Exchange && returned.RoutingKey == m.Key && bytes.Equal(returned.Body, m.Body):

@@ -17,6 +17,7 @@ import (
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/moves"
 	fire "github.com/firemq/firemq/sdk/go"
 )
 
@@ -47,6 +48,11 @@ func (f *pubFlags) publishJSON(c *cobra.Command, t terminal, args []string) erro
 		return usagef("--user-id must be keep or remove")
 	}
 	x.overrides.Mandatory = x.overrides.Mandatory || !c.Flags().Changed("mandatory")
+	if !c.Flags().Changed("allow-drops") {
+		f.properties = map[string]string{moves.GuardProperty: moves.GuardDefault}
+	} else if !f.allowDrops {
+		f.properties = map[string]string{moves.GuardProperty: moves.GuardOn}
+	}
 	file, release, err := f.openRereadable(t)
 	if err != nil {
 		return fmt.Errorf("read the messages: %w", err)
@@ -207,7 +213,7 @@ func (x *fileImport) publish(ctx context.Context, t terminal, file io.Reader, li
 			yield(fire.Message{}, changed)
 		}
 	}
-	err := x.send(ctx, t, batch{count: len(lines), messages: messages, onResult: results.Record})
+	err := x.send(ctx, t, batch{count: len(lines), guarded: !x.allowDrops, messages: messages, onResult: results.Record})
 	if err != nil {
 		return results.Explain(err)
 	}

@@ -16,7 +16,7 @@ var (
 		Summary: "Show a connection",
 	}
 	CloseConnection = Op[CloseReason, None]{
-		ID: "closeConnection", Route: "DELETE /connections/{connection}", Access: Member,
+		ID: "closeConnection", Route: "DELETE /connections/{connection}", Access: Member, Destructive: true,
 		Summary: "Close a connection",
 	}
 	ListConnectionChannels = Op[None, []api.Channel]{
@@ -33,7 +33,7 @@ var (
 		Summary: "List a user's connections",
 	}
 	CloseUserConnections = Op[CloseReason, None]{
-		ID: "closeUserConnections", Route: "DELETE /connections/username/{user}", Access: Member,
+		ID: "closeUserConnections", Route: "DELETE /connections/username/{user}", Access: Member, Destructive: true,
 		Summary: "Close a user's connections",
 	}
 	ListChannels = Op[VHostQuery, []api.Channel]{
@@ -63,9 +63,10 @@ type VHostQuery struct {
 	VHost string `query:"vhost" doc:"Restricts the list to one vhost"`
 }
 
-// CloseReason explains why a connection is closed.
+// CloseReason has the options for closing a connection.
 type CloseReason struct {
-	Reason string `header:"X-Reason" is:"audited" doc:"The text that the client receives"`
+	Reason     string    `header:"X-Reason" is:"audited" doc:"The text that the client receives"`
+	AllowDrops Raw[bool] `query:"allow-drops" is:"audited" doc:"Closes although queues drop requeued messages"`
 }
 
 // AMQPSession is an AMQP 1.0 session, with RabbitMQ's field names.

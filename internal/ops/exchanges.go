@@ -62,7 +62,7 @@ var (
 	}
 	DeleteBinding = Op[None, None]{
 		ID: "deleteBinding", Route: "DELETE /bindings/{vhost}/e/{exchange}/{type}/{destination}/{props}",
-		Access:  VHostUser,
+		Access: VHostUser, Destructive: true,
 		Summary: "Delete a binding",
 	}
 )

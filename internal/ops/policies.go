@@ -72,7 +72,8 @@ var (
 	}
 	DeleteParameter = Op[None, None]{
 		ID: "deleteParameter", Route: "DELETE /parameters/{component}/{vhost}/{name}", Access: VHostPolicymaker,
-		Summary: "Delete a parameter",
+		Destructive: true,
+		Summary:     "Delete a parameter",
 	}
 	ListGlobalParameters = Op[None, []api.GlobalParameter]{
 		ID: "listGlobalParameters", Route: "GET /global-parameters", Access: Policymaker, Takes: List,

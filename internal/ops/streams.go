@@ -19,7 +19,8 @@ var (
 	}
 	CloseStreamConnection = Op[CloseReason, None]{
 		ID: "closeStreamConnection", Route: "DELETE /stream/connections/{vhost}/{connection}", Access: VHostUser,
-		Summary: "Close a stream connection",
+		Destructive: true,
+		Summary:     "Close a stream connection",
 	}
 	ListConnectionStreamConsumers = Op[None, []StreamConsumer]{
 		ID: "listConnectionStreamConsumers", Route: "GET /stream/connections/{vhost}/{connection}/consumers",

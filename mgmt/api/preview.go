@@ -10,7 +10,7 @@ type Inventory struct {
 
 // Object names a place that can hold messages.
 type Object struct {
-	Type  string `json:"type"` // queue, stream, exchange, vhost or mqtt_topics
+	Type  string `json:"type"` // queue, stream, exchange, vhost, mqtt_topics, federation_link or shovel
 	VHost string `json:"vhost"`
 	Name  string `json:"name"` // of mqtt_topics, a topic filter
 }
@@ -29,6 +29,8 @@ type Preview struct {
 	Effects []Effect `json:"effects"`          // the largest loss first
 	Omitted int      `json:"effects_omitted"`  // their messages count in Lost
 	Undo    *Undo    `json:"undo,omitempty"`   // nil if the action removes nothing
+	// Uncounted means that an unknown number of further messages can be lost.
+	Uncounted bool `json:"uncounted,omitempty"`
 
 	// The response that the action would have.
 	Transfer *Transferred      `json:"transfer,omitempty"`

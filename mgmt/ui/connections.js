@@ -1,11 +1,11 @@
 // Connections and channels: their lists, and the page of one.
-import { del, get, path } from "./api.js";
+import { get, path } from "./api.js";
 import { Chart, drawRates, rates, window } from "./chart.js";
 import { anchor, badge, button, bytes, card, date, duration, facts, fill, h, heading, link, num, plural, objectFacts, rate, show, table, tile } from "./dom.js";
-import { formDialog } from "./form.js";
 import { findingsFor } from "./health.js";
 import { listPage } from "./list.js";
 import { sessionCards } from "./mqtt.js";
+import { previewDialog } from "./preview.js";
 import { consumerTable } from "./queues.js";
 
 const state = (s) => badge(s, "State", s === "running" ? "good" : "warn");
@@ -104,11 +104,16 @@ function connection(ctx, name) {
     fill(client, objectFacts(Object.fromEntries(Object.entries(c.client_properties).map(([k, v]) => [k, show(v)])), "No client properties."));
     fill(parts, cards);
   };
-  const close = () => formDialog("Close connection", [{ name: "reason", label: "Reason (sent to the client)", value: "Closed by an operator", wide: true }], "Disconnect", async (v) => {
-    await del(where, {}, { "X-Reason": v.reason.replace(/[^\x20-\x7e]/g, "?") });
-    ctx.leave(link("connections"));
-    return "Connection closed.";
-  }, { kind: "danger" });
+  const close = () => previewDialog({
+    title: "Close connection", verb: "Disconnect",
+    fields: [{ name: "reason", label: "Reason (sent to the client)", value: "Closed by an operator", wide: true }],
+    // The dialog limits the drops to those that it has shown.
+    request: (v) => ({ method: "DELETE", where, query: { "allow-drops": true }, headers: { "X-Reason": (v.reason ?? "").replace(/[^\x20-\x7e]/g, "?") } }),
+    done() {
+      ctx.leave(link("connections"));
+      return "Connection closed.";
+    },
+  });
   return {
     title: name, every: 3000, refresh, missing: "This connection is closed.", back: ["connections", "All connections"],
     content: [

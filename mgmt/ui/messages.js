@@ -1,5 +1,5 @@
 // What the pages of queues and exchanges have in common: publishing, reading and binding.
-import { call, del, exchangeName, get, path, post } from "./api.js";
+import { call, exchangeName, get, path, post } from "./api.js";
 import { deadLetters } from "./deadletters.js";
 import { badge, button, bytes, card, duration, fill, h, link, num, objectFacts, plural, table } from "./dom.js";
 import { ask, form, without } from "./form.js";
@@ -326,10 +326,13 @@ const end = (b) => h("a", { href: b.destination_type === "queue" ? link("queues"
 
 // bindingList lists bindings, with the end that the page is not about.
 export function bindingList(ctx, where, other, empty) {
-  const unbind = (b) => ask("Unbind", `Messages from ${b.source} with the key "${b.routing_key}" will no longer reach ${b.destination}.`, "Unbind", async () => {
-    await del(`/bindings${path(b.vhost, "e", b.source, b.destination_type[0], exchangeName(b.destination), b.properties_key)}`);
-    ctx.refresh();
-    return "Unbound.";
+  const unbind = (b) => previewDialog({
+    title: "Unbind", verb: "Unbind", text: `Messages from ${b.source} with the key "${b.routing_key}" will no longer reach ${b.destination}.`,
+    request: () => ({ method: "DELETE", where: `/bindings${path(b.vhost, "e", b.source, b.destination_type[0], exchangeName(b.destination), b.properties_key)}` }),
+    done() {
+      ctx.refresh();
+      return "Unbound.";
+    },
   });
   const columns = [
     other === "source" ? { title: "From exchange", cell: (b) => exchangeLink(b.vhost, b.source) } : { title: "To", cell: (b) => [end(b), " ", badge(b.destination_type, "")] },

@@ -7,7 +7,7 @@ import { describeUndo, offerUndo } from "./undo.js";
 
 /** @typedef {Record<string, any>} Values */
 /** @typedef {Record<string, any>} Preview See mgmt/api/preview.go. */
-/** @typedef {{ method: string, where: string, body?: any, query?: Values, undos?: import("./undo.js").Undo[] }} Request */
+/** @typedef {{ method: string, where: string, body?: any, query?: Values, headers?: Values, undos?: import("./undo.js").Undo[] }} Request */
 /** @typedef {(request: Request, shown: Preview, progress: HTMLElement, values: Values) => Promise<any>} Perform */
 
 /**
@@ -36,9 +36,11 @@ async function fetchPreview({ method, where, body, query }, signal) {
 }
 
 /** @param {Preview} preview @param {string[]} details */
-function describe({ messages_lost: lost, messages_at_risk: atRisk, effects, effects_omitted: omitted, undo }, details = []) {
+function describe({ messages_lost: lost, messages_at_risk: atRisk, effects, effects_omitted: omitted, uncounted, undo }, details = []) {
   return [
-    h("strong", { class: lost > 0 && "problem" }, `${lost > 0 ? plural(lost, "message") : "No messages"} will be lost.`),
+    uncounted
+      ? h("strong", { class: "problem" }, "An unknown number of messages can be lost.")
+      : h("strong", { class: lost > 0 && "problem" }, `${lost > 0 ? plural(lost, "message") : "No messages"} will be lost.`),
     atRisk > 0 && h("p", { class: "problem" }, `${plural(atRisk, "more message")} can be lost later.`),
     undo && h("p", {}, describeUndo(undo)),
     [...details, ...(effects ?? []).map((e) => e.description)].map((text) => h("p", {}, text)),
@@ -55,7 +57,10 @@ export function previewDialog(action) {
   const permanent = h("input", { type: "checkbox", onchange: () => (discard(), options.requestSubmit()) });
   const erasure = h("label", { class: "inline", hidden: true }, permanent, "Bypass the trash");
   /** @param {Values} values @returns {Promise<Request>} */
-  const requestOf = async (values) => ({ ...await action.request(values), query: { permanent: permanent.checked || undefined } });
+  const requestOf = async (values) => {
+    const request = await action.request(values);
+    return { ...request, query: { ...request.query, permanent: permanent.checked || undefined } };
+  };
   /** @type {{ values: Values, preview: Preview } | undefined} */
   let shown;
   let loading = new AbortController();
@@ -90,8 +95,10 @@ export function previewDialog(action) {
   };
 
   /** @type {Perform} */
-  const guarded = ({ method, where, query, ...rest }, preview) =>
-    call(method, where, { ...rest, query: { ...query, "max-lost": unlimited.checked ? undefined : preview.messages_lost } });
+  const guarded = ({ method, where, query, ...rest }, preview) => {
+    const limit = unlimited.checked || preview.uncounted ? undefined : preview.messages_lost;
+    return call(method, where, { ...rest, query: { ...query, "max-lost": limit } });
+  };
 
   const run = async () => {
     const { values, preview } = shown;

@@ -3,7 +3,8 @@ import { call, path } from "./api.js";
 import { h } from "./dom.js";
 import { formDialog } from "./form.js";
 import { pagedList } from "./list.js";
-import { action, createButton } from "./shovels.js";
+import { previewDialog } from "./preview.js";
+import { createButton } from "./shovels.js";
 
 const UPSTREAM = "federation-upstream", MASK = "********";
 
@@ -63,6 +64,18 @@ export const upstreamList = (ctx) => pagedList({ ...ctx, query: new URLSearchPar
     { title: "URI", class: "source", optional: true, cell: (u) => [u.value.uri].flat().map(address).join(", ") },
     { title: "Actions", class: "act", cell: (u) => h("div", { class: "buttons" },
       h("button", { type: "button", class: "small", "aria-label": `Edit ${u.name}`, onclick: () => edit(ctx, u) }, "Edit"),
-      action(ctx, "Delete", u.name, "Its links stop. Messages that wait upstream for its federated exchanges can be lost.", path("parameters", UPSTREAM, u.vhost, u.name))) },
+      h("button", { type: "button", class: "small", "aria-label": `Delete ${u.name}`, onclick: () => remove(ctx, u) }, "Delete")) },
   ],
 });
+
+/** @param {import("./shovels.js").Context} ctx @param {Record<string, any>} upstream */
+function remove(ctx, { vhost, name }) {
+  previewDialog({
+    title: `Delete ${name}`, verb: "Delete", text: "Its links stop.",
+    request: () => ({ method: "DELETE", where: path("parameters", UPSTREAM, vhost, name) }),
+    done() {
+      ctx.refresh();
+      return "Done.";
+    },
+  });
+}

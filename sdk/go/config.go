@@ -53,6 +53,8 @@ type Config struct {
 	Heartbeat time.Duration
 	// Name is shown to the broker's operators.
 	Name string
+	// ClientProperties are further fields of the client information that the broker receives.
+	ClientProperties map[string]string
 	// OnError receives errors that belong to no call: an unknown delivery tag, or a login or an object
 	// that the broker refuses after a reconnection. It is called by the reading goroutine and must not
 	// block. Nil: they are logged with log/slog.

@@ -47,6 +47,9 @@ func (l *link) login(c *Config) error {
 	for _, kv := range [][2]string{{"name", name}, {"version", Version}, {"lang", "go"}} {
 		info = append(info, table.Field{Name: kv[0], Value: table.Value{Kind: table.String, Str: kv[1]}})
 	}
+	for key, value := range c.ClientProperties {
+		info.Set(key, table.StringValue(value))
+	}
 	hello := fmq1.Hello{
 		Ver: fmq1.Version, VHost: c.VHost, Auth: c.auth(),
 		Heartbeat: uint32(c.Heartbeat / time.Second), Client: fmq1.AppendTable(nil, info),

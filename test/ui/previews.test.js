@@ -30,6 +30,15 @@ async function openDialog(page, name) {
 /** @param {import("playwright-core").Locator} dialog @param {RegExp} text */
 const previewed = (dialog, text) => dialog.getByRole("status", { name: "Preview" }).filter({ hasText: text }).waitFor();
 
+test("closing a connection shows the messages that the requeue drops", async (t) => {
+  const [{ name }] = (await api("GET", "/connections")).value;
+  const page = await open(t, { hash: `#/connections/${encodeURIComponent(name)}` });
+  const dialog = await openDialog(page, "Close");
+  await previewed(dialog, /^3 messages will be lost.*requeues 4 messages/);
+  await button(dialog, "Disconnect").click();
+  await toast(page, "Connection closed.");
+});
+
 test("a purge counts retained dead letters, and asks again if messages arrive", async (t) => {
   await filled("safe", 5, { "x-queue-type": "quorum", "x-overflow": "reject-publish", "x-dead-letter-strategy": "at-least-once", "x-dead-letter-exchange": "absent" });
   await rejectAll("safe");

@@ -6,6 +6,9 @@ import (
 	"os/exec"
 	"testing"
 
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -15,6 +18,17 @@ func TestPreviews(t *testing.T) {
 	brokertest.Need(t, "/usr/bin/chromium")
 	brokertest.Need(t, "test", "ui", "node_modules", "axe-core")
 	broker := brokertest.Start(t, brokertest.Options{Flags: []string{"--default-queue-type", "quorum"}})
+
+	// A hung consumer holds more messages than its queue can take back.
+	conn := must.Get(amqp.Dial(broker.AMQPURL))(t)
+	defer conn.Close()
+	ch := must.Get(conn.Channel())(t)
+	must.Get(ch.QueueDeclare("hung", true, false, false, false, amqp.Table{"x-max-length": 1}))(t)
+	deliveries := must.Get(ch.Consume("hung", "", false, false, false, false, nil))(t)
+	for range 4 {
+		must.Succeed(t, ch.Publish("", "hung", false, false, amqp.Publishing{}))
+		<-deliveries
+	}
 
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()

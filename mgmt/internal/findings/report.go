@@ -382,6 +382,7 @@ func (d *doctor) policies(vhosts []string, applied map[*policy.Policy]bool) {
 // consumers looks for those that hold messages for long.
 func (d *doctor) consumers(vhosts []string) {
 	b := d.Broker
+	losses := map[string]int{}
 	for _, h := range b.HoldingSince(d.now.Add(-d.patience).UnixMilli()) {
 		if !slices.Contains(vhosts, h.VHost) {
 			continue
@@ -399,7 +400,7 @@ func (d *doctor) consumers(vhosts []string) {
 			Kind: "queue", VHost: h.VHost, Name: h.Queue,
 			Cause: fmt.Sprintf("%s, user %s, channel %d of connection %s, has %s unacknowledged; the oldest was delivered %s ago (delivery tag %d).",
 				capital(who), h.User, h.Channel, connectionName(h.Connection), count(h.Unacked, "message", "messages"), lasted(held), h.Tag),
-			Action: `Check the client, and list its messages with "%s". Closing its connection with "%s" requeues them.`,
+			Action: `Check the client, and list its messages with "%s". ` + closingRequeues,
 		}
 		fixes := []any{listUnacked.in(h.VHost, h.Queue), closeConnection.of(h.Connection.Name)}
 		if !d.sees(h.User) {
@@ -433,8 +434,27 @@ func (d *doctor) consumers(vhosts []string) {
 		default:
 			continue
 		}
+		if fixes != nil {
+			if lost := d.lossOfClosing(h.Connection.Name, losses); lost > 0 {
+				f.Action = strings.TrimSuffix(f.Action, closingRequeues) + `Closing its connection would lose %s. Preview that with "%s".`
+				fixes = []any{fixes[0], count(lost, "message", "messages"), closeConnection.add("--dry-run").of(h.Connection.Name)}
+			}
+		}
 		d.find(f, fixes...)
 	}
+}
+
+const closingRequeues = `Closing its connection with "%s" requeues them.`
+
+// lossOfClosing caches its results in known, because a connection can have a finding for each queue.
+func (d *doctor) lossOfClosing(connection string, known map[string]int) int {
+	c, exists := d.Broker.FindConnection(connection)
+	if _, cached := known[connection]; exists && !cached {
+		var r broker.Review
+		r.AddClosing(d.Broker, []broker.ConnRef{c}, nil)
+		known[connection] = r.Lost
+	}
+	return known[connection]
 }
 
 // connections looks for those that are not read.

@@ -505,9 +505,15 @@ func (x *ctl) brokerVerbs() []*cobra.Command {
 		return x.say("definitions written to %s", a[0])
 	})
 	load := x.importVerb()
+	var allowDrops bool
 	closeConnection := x.verb("close-connection CONNECTION", "Close a connection by name", func(a []string) error {
-		return x.change(ops.CloseConnection.With(ops.CloseReason{Reason: reason}, a[0]), "connection %s closed", printable(a[0]))
+		in := ops.CloseReason{Reason: reason}
+		if x.c.Flags().Changed("allow-drops") { // the broker has the default
+			in.AllowDrops = ops.Set(allowDrops)
+		}
+		return x.destroy(ops.CloseConnection.With(in, a[0]), "connection %s closed", printable(a[0]))
 	})
 	closeConnection.Flags().StringVar(&reason, "reason", "", "reason to send to the client")
-	return []*cobra.Command{addVHost, x.destructive(deleteVHost), traceOn, traceOff, export, load, closeConnection}
+	closeConnection.Flags().BoolVar(&allowDrops, "allow-drops", false, "close although queues drop requeued messages")
+	return []*cobra.Command{addVHost, x.destructive(deleteVHost), traceOn, traceOff, export, load, x.destructive(closeConnection)}
 }

@@ -29,14 +29,14 @@ func (x *ctl) federationVerbs() []*cobra.Command {
 	set.Example = `  firemq ctl set-upstream-set regions '[{"upstream": "east"}, {"upstream": "west"}]'`
 	remove := func(component string) func([]string) error {
 		return func(a []string) error {
-			return x.change(ops.DeleteParameter.At(component, x.vhost, a[0]), "%s %s deleted", linkNouns[component], printable(a[0]))
+			return x.destroy(ops.DeleteParameter.At(component, x.vhost, a[0]), "%s %s deleted", linkNouns[component], printable(a[0]))
 		}
 	}
 	return []*cobra.Command{
 		upstream,
-		x.verb("delete-upstream UPSTREAM", "Delete a federation upstream and stop its links", remove(linkdef.ComponentUpstream)),
+		x.destructive(x.verb("delete-upstream UPSTREAM", "Delete a federation upstream and stop its links", remove(linkdef.ComponentUpstream))),
 		set,
-		x.verb("delete-upstream-set UPSTREAM-SET", "Delete a set of upstreams and stop its links", remove(linkdef.ComponentUpstreamSet)),
+		x.destructive(x.verb("delete-upstream-set UPSTREAM-SET", "Delete a set of upstreams and stop its links", remove(linkdef.ComponentUpstreamSet))),
 		x.verb("restart-federation-link ID", "Reconnect a federation link", func(a []string) error { return x.restartFederationLink(a[0]) }),
 	}
 }

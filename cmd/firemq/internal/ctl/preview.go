@@ -103,6 +103,9 @@ func mayLackRoute(err error) bool {
 }
 
 func (x *ctl) checkMaxLost(p *api.Preview) error {
+	if x.guarded() && p.Uncounted {
+		return errors.New("the loss cannot be counted: omit --max-lost to accept it")
+	}
 	if x.guarded() && uint(p.Lost) > x.maxLost {
 		return fmt.Errorf("%s would be lost, but --max-lost is %d", count(p.Lost, "message"), x.maxLost)
 	}
@@ -125,7 +128,11 @@ func formatPreview(p *api.Preview) string {
 	if p.Omitted > 0 {
 		fmt.Fprintln(&b, count(p.Omitted, "more object"), "would be affected.")
 	}
-	fmt.Fprintln(&b, count(p.Lost, "message"), "would be lost.")
+	if p.Uncounted {
+		fmt.Fprintln(&b, "The loss is unknown, and at least", count(p.Lost, "message")+".")
+	} else {
+		fmt.Fprintln(&b, count(p.Lost, "message"), "would be lost.")
+	}
 	if p.AtRisk > 0 {
 		fmt.Fprintln(&b, count(p.AtRisk, "more message"), "can be lost later.")
 	}

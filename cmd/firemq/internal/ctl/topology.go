@@ -94,7 +94,7 @@ func (x *ctl) topologyVerbs() []*cobra.Command {
 		}
 		for _, b := range all {
 			if b.RoutingKey == key && sameJSON(b.Arguments, m) {
-				return x.change(ops.DeleteBinding.At(append(names, b.PropertiesKey)...), "%s unbound from %s", printable(dest), printable(a[0]))
+				return x.destroy(ops.DeleteBinding.At(append(names, b.PropertiesKey)...), "%s unbound from %s", printable(dest), printable(a[0]))
 			}
 		}
 		return errors.New("binding not found: --key and --arg must match an entry of firemq ctl list bindings")
@@ -146,7 +146,7 @@ func (x *ctl) topologyVerbs() []*cobra.Command {
 	})
 	deleteExchange.Flags().BoolVar(&ifUnused, "if-unused", false, "delete only if the exchange has no bindings")
 	return []*cobra.Command{
-		declareQueue, declareExchange, bind, unbind, retryNow, pause, resume,
+		declareQueue, declareExchange, bind, x.destructive(unbind), retryNow, pause, resume,
 		x.destructive(x.erasing(purge)), x.destructive(x.erasing(deleteQueue)), x.destructive(deleteExchange),
 	}
 }

@@ -49,13 +49,17 @@ func (m *migration) previewImport() error {
 		return fmt.Errorf("check the definitions: %w", err)
 	}
 	for i, e := range p.Effects {
-		if e.Lost.Total+e.DeadLettered > 0 || p.AtRisk > 0 && i < maxRisks {
+		if e.Lost.Total+e.DeadLettered > 0 || (p.AtRisk > 0 || p.Uncounted) && i < maxRisks {
 			m.warn("the definitions affect the destination: %s", e.Description)
 		}
 	}
 	if p.Lost > 0 && !m.o.AllowDrops {
 		m.importRefusal = refusef("the definitions are not copied, because the destination would lose %d messages; "+
 			"change the source's policies, or add --allow-drops", p.Lost)
+		m.warn("%s", m.importRefusal)
+	} else if p.Uncounted && !m.o.AllowDrops {
+		m.importRefusal = refusef("the definitions are not copied, because they affect a link whose backlog is unknown; " +
+			"check the link, and add --allow-drops")
 		m.warn("%s", m.importRefusal)
 	}
 	return nil

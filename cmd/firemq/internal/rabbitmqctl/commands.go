@@ -650,12 +650,20 @@ func (c *call) closeConnection(id, reason string) error {
 	}
 	for _, k := range all {
 		if k.Name == id || pid(k.Name, nil) == id {
-			if err := c.do(ops.CloseConnection.With(ops.CloseReason{Reason: reason}, k.Name)); status(err) != 404 {
+			if err := c.do(ops.CloseConnection.With(c.closing(reason), k.Name)); status(err) != 404 {
 				return err
 			}
 		}
 	}
 	return nil // gone: RabbitMQ takes that as done, too
+}
+
+func (c *call) closing(reason string) ops.CloseReason {
+	in := ops.CloseReason{Reason: reason}
+	if c.has("allow-drops") {
+		in.AllowDrops = ops.Set(true)
+	}
+	return in
 }
 
 func (c *call) connections() (all []api.Connection, err error) {
@@ -674,6 +682,7 @@ func closeConnections(c *call) error {
 		return err
 	}
 	closed := 0
+	var kept error
 	for _, k := range all {
 		if !c.has("global") && k.VHost != c.vhost() {
 			continue
@@ -681,20 +690,22 @@ func closeConnections(c *call) error {
 		if limit, _ := strconv.Atoi(c.options["limit"]); limit > 0 && closed == limit {
 			break
 		}
-		switch err := c.do(ops.CloseConnection.With(ops.CloseReason{Reason: c.args[0]}, k.Name)); {
+		switch err := c.do(ops.CloseConnection.With(c.closing(c.args[0]), k.Name)); {
 		case err == nil:
 			closed++
+		case status(err) == 409: // it would drop messages, which is no reason to keep the others
+			kept = err
 		case status(err) != 404:
 			return err
 		}
 	}
 	c.announce("Closed %d connections", closed)
-	return nil
+	return kept
 }
 
 func closeUserConnections(c *call) error {
 	c.announce("Closing connections of user %s, reason: %s...", c.args[0], c.args[1])
-	return c.do(ops.CloseUserConnections.With(ops.CloseReason{Reason: c.args[1]}, c.args[0]))
+	return c.do(ops.CloseUserConnections.With(c.closing(c.args[1]), c.args[0]))
 }
 
 // Policies and parameters.

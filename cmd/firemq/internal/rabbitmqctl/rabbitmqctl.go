@@ -203,6 +203,7 @@ var options = func() map[string]struct {
 	add(false, "minimal", "m")
 	for _, name := range []string{
 		"no-table-headers", "table-headers", "global", "online", "offline", "local", "dry-run", "verbose", "print-stacktrace", "opt-in",
+		"allow-drops",
 		"skip-if-unchanged", "pre-hashed-password", "hide-stdout", "all", "help", "used", "list-commands", "offset", "writer", "only-down",
 		"implicitly-enabled",
 	} {
