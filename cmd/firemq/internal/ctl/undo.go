@@ -52,7 +52,7 @@ func (x *ctl) noteUndo(header http.Header) {
 func (x *ctl) printUndo() {
 	switch {
 	case x.undo == nil:
-	case x.undo.Keep == 0: // a script stays silent until its broker has a trash
+	case x.undo.Keep == 0, x.c.Name() == "delete-retained": // no trash applies, so a script's output stays as released
 		console.PrintUndo(console.IfTerminal(x.t.err), x.undo)
 	default:
 		console.PrintUndo(x.t.err, x.undo, x.brokerFlags()...)
