@@ -61,7 +61,8 @@ func TestEveryOperationNamesItsMissingObject(t *testing.T) {
 			a := c.do(e.Method, fill.Replace(e.Path), object{})
 			code := a.header.Get("FireMQ-Error")
 			exact := strings.HasSuffix(code, "_not_found") && code != "path_not_found"
-			if a.status == 404 && (!exact || (code == "vhost_not_found") != (vhost == "none")) {
+			deletedVHost := code == "not_in_trash" && strings.HasSuffix(e.Path, "-vhost") // its name can be in use
+			if a.status == 404 && !deletedVHost && (!exact || (code == "vhost_not_found") != (vhost == "none")) {
 				t.Errorf("%s %s in vhost %s: %q", e.Method, e.Path, vhost, code)
 			}
 		}
