@@ -17,7 +17,7 @@ import (
 // newImportGuard returns nil if the connection's publishes may drop messages.
 func newImportGuard(c *Conn) *transfer {
 	mode, _ := c.info.Properties.Get(moves.GuardProperty)
-	if mode.Str != moves.GuardOn && (mode.Str != moves.GuardDefault || c.b.opt.TransferGuard == GuardOff) {
+	if mode.Str != moves.GuardOn && (mode.Str != moves.GuardDefault || !c.b.guardsClients()) {
 		return nil
 	}
 	return &transfer{Transfer: new(Transfer), c: c, stopped: map[*Queue]*Error{}, streams: map[*Queue]*streamRoom{}}

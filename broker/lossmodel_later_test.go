@@ -2,7 +2,6 @@ package broker
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -28,13 +27,14 @@ func TestSimulationOfLaterLosses(t *testing.T) {
 		lasting, overdue := m.finalCount()
 		lost := expected - lasting - overdue
 		m.require(lost <= r.Lost+r.AtRisk, "the action has lost %d messages; the preview had %d lost and %d at risk", lost, r.Lost, r.AtRisk)
+		m.checkRestore()
 	})
 }
 
 // newRoutedModel dead-letters through exchanges. The order of goroutines must not change the number of
 // survivors, so each message has one destination, and timers rarely coincide.
 func newRoutedModel(t *testing.T, seed uint64) *lossModel {
-	m := &lossModel{testNode: newTestNode(t), rand: rand.New(rand.NewPCG(seed, 0))}
+	m := newLossModel(t, seed)
 	m.connected()
 	for name, kind := range map[string]string{"outer": "fanout", "inner": "direct", "spare": "fanout"} {
 		m.ok(m.DeclareExchange(&ExchangeDeclare{Name: name, Type: kind, Durable: true}))
@@ -59,11 +59,28 @@ func newRoutedModel(t *testing.T, seed uint64) *lossModel {
 				Expiration: oneOf(m.rand, -1, -1, -1, m.duration()), Delay: oneOf(m.rand, 0, 0, 0, 0, m.duration()),
 			}
 			m.log("publish to %s: persistent %t, expiration %d, delay %d", name, a.Persistent, a.Expiration, a.Delay)
-			m.ok(m.ch.Publish(&Publish{Msg: message.New(a, nil, []byte(name), nil, 0)}))
-			m.settle()
+			m.publishRouted(name, a)
 		}
 	}
 	return m
+}
+
+// publishRouted gives only a persistent message a body, so that checkRestore ignores the others.
+func (m *lossModel) publishRouted(queue string, a message.Attributes) {
+	m.seq++
+	var body string
+	if a.Persistent {
+		body = fmt.Sprint(m.seq)
+	}
+	msg := message.New(a, nil, []byte(queue), nil, len(body))
+	copy(msg.Body(), body)
+	m.ok(m.ch.Publish(&Publish{Msg: msg, Seq: m.seq}))
+	m.settle()
+	m.peer.mu.Lock()
+	defer m.peer.mu.Unlock()
+	if a.Persistent && m.sink.confirmed == m.seq {
+		m.unprocessed[body] = true
+	}
 }
 
 func (m *lossModel) duration() int64 { return 1000 + m.rand.Int64N(100_000) }
@@ -122,9 +139,8 @@ func (m *lossModel) randomAction() func(*Review) *Error {
 	return m.routedPolicy("override", name, 1).Run
 }
 
-// finalCount passes each timer in turn, and restarts the broker. An overdue message has expired behind
-// one that stays.
-func (m *lossModel) finalCount() (lasting, overdue int) {
+// passTimers passes each timer in turn.
+func (m *lossModel) passTimers() {
 	for {
 		m.settle()
 		var timers []int64
@@ -140,6 +156,11 @@ func (m *lossModel) finalCount() (lasting, overdue int) {
 		}
 		m.elapse(max(slices.Min(timers)-m.clock.Load(), 0))
 	}
+}
+
+// finalCount passes all timers, and restarts the broker. An overdue message has expired behind one that stays.
+func (m *lossModel) finalCount() (lasting, overdue int) {
+	m.passTimers()
 	m.restart()
 	m.settle()
 	for _, q := range m.b.queuesOf("/") {

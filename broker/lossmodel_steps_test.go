@@ -83,6 +83,7 @@ func (m *lossModel) publishSome(*modelStep) {
 		m.peer.mu.Lock()
 		if m.sink.confirmed == m.seq {
 			m.messages[body] = modelMessage{queue: name}
+			m.unprocessed[body] = true
 		}
 		m.peer.mu.Unlock()
 	}
@@ -99,6 +100,7 @@ func (m *lossModel) settleSome(s *modelStep) {
 	switch verb {
 	case "ack":
 		s.deleted[body] = true
+		delete(m.unprocessed, body)
 		m.ok(m.ch.Ack(tag, false))
 	case "reject":
 		s.rejected = body
@@ -144,9 +146,10 @@ func (m *lossModel) pause(*modelStep) {
 }
 
 func (m *lossModel) restartBroker(s *modelStep) {
-	m.log("restart")
+	how := oneOf(m.rand, "restart", "crash")
+	m.log("%s", how)
 	s.renewed, s.requeued = true, true
-	m.restart()
+	map[string]func(){"restart": m.restart, "crash": m.crash}[how]()
 	m.connected()
 	m.expectStaleAction()
 }
@@ -208,8 +211,11 @@ func (m *lossModel) replaceQueue(s *modelStep) {
 		return e
 	})
 	for _, body := range doomed { // so that their removal is counted in this step
-		if tag := m.messages[body].tag; tag != 0 {
+		if tag := m.messages[body].tag; tag%2 == 1 {
+			delete(m.unprocessed, body)
 			m.ok(m.ch.Ack(tag, false))
+		} else if tag != 0 {
+			m.ok(m.ch.Reject(tag, true))
 		}
 	}
 	s.renewed, m.prefetch[name] = true, 0

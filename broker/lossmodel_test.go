@@ -19,7 +19,7 @@ import (
 // operations are in lossmodel_steps_test.go.
 func TestSimulationOfLosses(t *testing.T) {
 	seeded.Each(t, 12, 200, func(t *testing.T, seed uint64) {
-		m := &lossModel{testNode: newTestNode(t), rand: rand.New(rand.NewPCG(seed, 0))}
+		m := newLossModel(t, seed)
 		m.switchTo(oneOf(m.rand, policy.RabbitMQ42, policy.RabbitMQ43))
 		m.connected()
 		for _, name := range modelQueues {
@@ -28,7 +28,9 @@ func TestSimulationOfLosses(t *testing.T) {
 		m.messages = m.survey()
 		for range 150 {
 			m.run(m.randomStep())
+			m.checkTrash()
 		}
+		m.checkRestore()
 	})
 }
 
@@ -43,8 +45,15 @@ type lossModel struct {
 	messages map[string]modelMessage // by body, which is unique
 	prefetch map[string]int          // of each queue's consumer
 
+	unprocessed map[string]bool // confirmed and not acknowledged
+
 	action   *Transfer       // has further requests
 	selected map[string]bool // the messages that existed at its first request
+}
+
+func newLossModel(t *testing.T, seed uint64) *lossModel {
+	n := newTestNode(t).useTrash(TrashOptions{})
+	return &lossModel{testNode: n, rand: rand.New(rand.NewPCG(seed, 0)), unprocessed: map[string]bool{}}
 }
 
 type modelMessage struct {

@@ -25,6 +25,11 @@ const (
 	GuardOff
 )
 
+// guardsClients reports whether closes and imports have the guard by default.
+func (b *Broker) guardsClients() bool {
+	return b.opt.TransferGuard != GuardOff && !b.opt.GuardOnlyTransfers
+}
+
 // admit returns the reason why a bounded queue must not get a message, or nil. displaced is the number
 // of retained oversized messages whose space it needs.
 func (x *transfer) admit(q *Queue, hasRoom bool, displaced int) *Error {

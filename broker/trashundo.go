@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"slices"
+
 	"github.com/firemq/firemq/broker/internal/inventory"
 )
 
@@ -70,7 +72,10 @@ func (r *Review) noteKept(q *Queue, id uint64) {
 	}
 }
 
-const transientNotKept = "The trash does not keep transient messages."
+const (
+	transientNotKept = "The trash does not keep transient messages."
+	onlyOwnQueues    = "The trash keeps only the messages of this broker's durable queues."
+)
 
 // noteMessageUndo is noteUndo for an action that leaves the queue in place.
 func (r *Review) noteMessageUndo(q *Queue, id uint64) {
@@ -91,6 +96,10 @@ func (tr *Trash) Undo(r *Review) *TrashUndo {
 	noted := func() bool { return r.undo.Possible || len(r.undo.Limits) > 0 }
 	if !noted() {
 		tr.predictUndo(r)
+	}
+	effects, _ := r.Effects()
+	if slices.ContainsFunc(effects, func(e Effect) bool { return e.Kind == inventory.FederationLink || e.Kind == inventory.Shovel }) {
+		r.undo.Limit(onlyOwnQueues)
 	}
 	if !noted() {
 		return nil
@@ -118,7 +127,7 @@ func (tr *Trash) predictUndo(r *Review) {
 		case r.Permanent:
 			r.undo.Limit("The removal is permanent.")
 		case q == nil || q.object().Kind != e.Kind:
-			r.undo.Limit("The trash keeps only the messages of this broker's durable queues.")
+			r.undo.Limit(onlyOwnQueues)
 		default:
 			q.mu.Lock()
 			r.noteMessageUndo(q, 0)

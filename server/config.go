@@ -282,6 +282,11 @@ var baseSettings = []Setting{
 			enumOf(map[string]broker.TransferGuard{"losses": broker.GuardLosses, "limits": broker.GuardLimits, "off": broker.GuardOff})),
 	},
 	{
+		Flag: "guard-only-transfers", Section: "compat", Key: "guard_only_transfers", Default: "false", kind: boolean,
+		Help:  "apply --transfer-guard only to moves, copies and replays, so that closing a connection and importing messages may drop messages",
+		apply: field(func(c *Config) *bool { return &c.Options.GuardOnlyTransfers }, parseBool),
+	},
+	{
 		Flag: "product", Section: "compat", Key: "product", Default: "FireMQ", Arg: "name", kind: text,
 		Help:  "product name reported to AMQP clients and by the HTTP API",
 		apply: field(func(c *Config) *string { return &c.Options.Product }, notEmpty("give a product name, such as RabbitMQ")),

@@ -80,6 +80,8 @@ type Options struct {
 	OversizedMessages broker.OversizedMode
 	// TransferGuard selects when a move, copy or replay stops at its destination.
 	TransferGuard broker.TransferGuard
+	// GuardOnlyTransfers lets closing a connection and importing messages drop messages by default.
+	GuardOnlyTransfers bool
 	// Product is the product name that AMQP clients and the HTTP API see; "": FireMQ.
 	Product string
 

@@ -24,9 +24,10 @@ type guardedBroker struct {
 	amqp, fire string
 }
 
-func newGuardedBroker(t *testing.T, guard core.TransferGuard) guardedBroker {
+func newGuardedBroker(t *testing.T, o server.Options) guardedBroker {
 	const free = "127.0.0.1:0"
-	s := must.Get(server.Start(t.Context(), server.Options{AMQP: free, Fire: free, HTTP: free, Ephemeral: true, TransferGuard: guard}))(t)
+	o.AMQP, o.Fire, o.HTTP, o.Ephemeral = free, free, free, true
+	s := must.Get(server.Start(t.Context(), o))(t)
 	t.Cleanup(func() { s.Shutdown(context.Background()) })
 	script := ctlScript{t: t, url: "http://" + s.HTTPAddr().String()}
 	return guardedBroker{script, s, "amqp://" + s.AMQPAddr().String(), "fire://" + s.FireAddr().String()}
@@ -60,7 +61,7 @@ func (s guardedBroker) expect(succeeds bool, text, line string, last ...string) 
 }
 
 func TestClosingStopsBeforeDrops(t *testing.T) {
-	s := newGuardedBroker(t, core.GuardLosses)
+	s := newGuardedBroker(t, server.Options{})
 	s.want(0, "declare-queue q --arg x-max-length=100")
 	name := s.hang(1000)
 	client := apiclient.Client{URL: s.url, User: "guest", Password: "guest"}
@@ -80,7 +81,7 @@ func TestClosingStopsBeforeDrops(t *testing.T) {
 }
 
 func TestClosingCountsAllConnectionsOfAUser(t *testing.T) {
-	s := newGuardedBroker(t, core.GuardLosses)
+	s := newGuardedBroker(t, server.Options{})
 	s.want(0, "declare-queue q --arg x-max-length=1")
 	for range 2 {
 		conn := must.Get(amqp091.Dial(s.amqp))(t)
@@ -99,7 +100,11 @@ func TestClosingCountsAllConnectionsOfAUser(t *testing.T) {
 }
 
 func TestGuardOffAllowsDropsByDefault(t *testing.T) {
-	s := newGuardedBroker(t, core.GuardOff)
+	newGuardedBroker(t, server.Options{TransferGuard: core.GuardOff}).expectDropsByDefault()
+	newGuardedBroker(t, server.Options{TransferGuard: core.GuardLimits, GuardOnlyTransfers: true}).expectDropsByDefault()
+}
+
+func (s guardedBroker) expectDropsByDefault() {
 	s.want(0, "declare-queue q --arg x-max-length=1")
 	name := s.hang(3)
 	s.expect(false, "would drop 2", "ctl close-connection --allow-drops=false", name)
@@ -111,7 +116,7 @@ func TestGuardOffAllowsDropsByDefault(t *testing.T) {
 }
 
 func TestPubJSONStopsBeforeDrops(t *testing.T) {
-	s := newGuardedBroker(t, core.GuardLosses)
+	s := newGuardedBroker(t, server.Options{})
 	s.in = strings.Repeat(`{"body":"new"}`+"\n", 1500)
 	s.want(0, "declare-queue q --arg x-max-length=100")
 	s.want(0, "bind amq.fanout q")
@@ -139,7 +144,7 @@ func TestPubJSONStopsBeforeDrops(t *testing.T) {
 }
 
 func TestImportPreviewCountsCancelledConsumers(t *testing.T) {
-	s := newGuardedBroker(t, core.GuardLosses)
+	s := newGuardedBroker(t, server.Options{})
 	s.want(0, "declare-queue q --auto-delete")
 	s.hang(100)
 	for _, c := range []struct {
@@ -158,7 +163,7 @@ func TestImportPreviewCountsCancelledConsumers(t *testing.T) {
 }
 
 func TestPreviewCountsTheBacklogOfALink(t *testing.T) {
-	up, s := newGuardedBroker(t, core.GuardLosses), newGuardedBroker(t, core.GuardLosses)
+	up, s := newGuardedBroker(t, server.Options{}), newGuardedBroker(t, server.Options{})
 	for _, line := range []string{
 		"declare-exchange x fanout", "declare-queue q", "bind x q", `set-policy full ^q$ {"max-length":10,"overflow":"reject-publish"}`,
 		`set-upstream east {"uri":"` + up.amqp + `","prefetch-count":100}`, `set-upstream-set some [{"upstream":"east"}]`,
