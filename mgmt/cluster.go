@@ -45,6 +45,16 @@ func (s *Server) unstableFollower() bool {
 	return c.Self != c.Leader && slices.ContainsFunc(c.Nodes, func(n status.Node) bool { return n.Name == c.Self && n.DiskUnstable })
 }
 
+const notForwarding = "this node cannot forward clients to the leader"
+
+func (s *Server) forwardingFails() bool {
+	if s.opt.Cluster == nil {
+		return false
+	}
+	c := s.opt.Cluster.Status()
+	return slices.ContainsFunc(c.Nodes, func(n status.Node) bool { return n.Name == c.Self && n.ForwardingFails })
+}
+
 func getCluster(r *request) error { return r.ok(r.s.cluster()) }
 
 func putMember(r *request, input input[ops.MemberAddress]) error {

@@ -285,6 +285,18 @@ func TestOnlyTheLeaderIsReadyWithAnUnstableDisk(t *testing.T) {
 	leader.finding("cluster-node-disk-unstable", "firemq@c")
 }
 
+func TestFollowerThatCannotForwardIsNotReady(t *testing.T) {
+	leader, follower := startPair(t)
+	for i, n := range leader.view.Nodes {
+		leader.change(func() { leader.view.Nodes[i].ForwardingFails = n.Name != leader.view.Self })
+		follower.change(func() { follower.view.Nodes[i].ForwardingFails = n.Name != leader.view.Self })
+	}
+	leader.responds("GET //healthz?ready", nil, 200)
+	follower.responds("GET //healthz?ready", nil, 503, "cannot forward clients")
+	follower.responds("GET /health/checks/ready-to-serve-clients", nil, 503, "cannot forward clients")
+	leader.finding("cluster-node-not-forwarding", "firemq@c")
+}
+
 func TestClusterHealth(t *testing.T) {
 	m, _ := startPair(t)
 	const critical, size = "GET /health/checks/node-is-quorum-critical", "GET /health/checks/reached-target-cluster-size"

@@ -158,6 +158,9 @@ func checkServing(r *request) error {
 	if r.s.leaderless() {
 		return r.health(noLeader, nil)
 	}
+	if r.s.forwardingFails() {
+		return r.health(notForwarding, nil)
+	}
 	if r.s.suspended() {
 		return r.health("the rabbit node is not currently available to serve", nil)
 	}

@@ -337,6 +337,8 @@ func (s *Server) serve(c *fasthttp.RequestCtx) {
 		c.Error("this node has not caught up with the cluster yet\n", fasthttp.StatusServiceUnavailable)
 	case path == "/healthz" && c.QueryArgs().Has("ready") && s.unstableFollower():
 		c.Error("this node's disk stalls repeatedly\n", fasthttp.StatusServiceUnavailable)
+	case path == "/healthz" && c.QueryArgs().Has("ready") && s.forwardingFails():
+		c.Error(notForwarding+"\n", fasthttp.StatusServiceUnavailable)
 	case path == "/healthz":
 		c.SetContentType("text/plain; charset=utf-8")
 		c.WriteString("ok\n")

@@ -80,6 +80,8 @@ type Node struct {
 	DiskFull bool `json:"disk_full"`
 	// DiskUnstable reports that the node's disk has stalled repeatedly, and last within a minute.
 	DiskUnstable bool `json:"disk_unstable,omitempty"`
+	// ForwardingFails reports that the node's connection for clients does not reach the serving leader.
+	ForwardingFails bool `json:"forwarding_fails,omitempty"`
 	// CommitDelayMillis is how long a recent commit waited for this node. It is 0 while a majority
 	// commits promptly, with or without the node.
 	CommitDelayMillis int64 `json:"commit_delay"`

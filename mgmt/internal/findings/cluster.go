@@ -97,6 +97,11 @@ func (d *doctor) cluster() {
 				"Unless the node leads, it fails its readiness check until a minute has passed without a stall.",
 				"Check the latency and the throughput limit of the node's disk.")
 		}
+		if n.ForwardingFails {
+			found("cluster-node-not-forwarding", "The node cannot forward its clients to the leader.",
+				"It fails its readiness check until a connection for clients works again.",
+				"Check the network and any firewall between the node and the leader.")
+		}
 		if n.Throttling {
 			found("cluster-node-throttling", "The leader throttles publishers until the node has caught up.",
 				"The node copies data more slowly than publishers write it.",

@@ -39,6 +39,7 @@ var severities = map[string]string{
 	"cluster-node-damaged":               api.Warning,
 	"cluster-node-delays-commits":        api.Warning,
 	"cluster-node-disk-unstable":         api.Warning,
+	"cluster-node-not-forwarding":        api.Warning,
 	"cluster-node-peer-list":             api.Warning,
 	"cluster-node-recovered":             api.Warning,
 	"cluster-node-throttling":            api.Warning,

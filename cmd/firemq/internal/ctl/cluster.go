@@ -166,6 +166,9 @@ func nodeState(n status.Node) string {
 	if n.DiskUnstable {
 		state += ", disk unstable"
 	}
+	if n.ForwardingFails {
+		state += ", not forwarding clients"
+	}
 	if n.Throttling {
 		state += ", throttling publishers"
 	}

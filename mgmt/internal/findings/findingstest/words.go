@@ -69,6 +69,8 @@ var findings = map[string]words{
 		"Free or add disk space on that node. It then continues without a restart."},
 	"cluster-node-disk-unstable": {api.Warning, "node", `The node's disk stalls repeatedly, .+`, `Unless the node leads, .+`,
 		"Check the latency and the throughput limit of the node's disk."},
+	"cluster-node-not-forwarding": {api.Warning, "node", `The node cannot forward its clients .+`, `It fails its readiness check .+`,
+		"Check the network and any firewall between the node and the leader."},
 	"cluster-node-throttling": {api.Warning, "node", `The leader throttles publishers .+`, `The node copies data more slowly .+`,
 		"Check the node's disk and network, or set cluster.allow_lag to let it fall behind."},
 	"cluster-node-drained": {api.Note, "node", `The node is drained\.`, `It stores data and votes, .+`,
