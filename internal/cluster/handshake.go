@@ -75,6 +75,9 @@ type report struct {
 	Copy       status.Copy      `json:"copy,omitzero"`
 	AwaitsStop bool             `json:"awaits_stop,omitempty"` // see AwaitStop
 	MayStop    bool             `json:"may_stop,omitempty"`
+
+	TunnelKeepAlives bool `json:"tunnel_keepalives,omitempty"` // the node sends them; see tunnelwatch.go
+	ForwardingFails  bool `json:"forwarding_fails,omitempty"`
 }
 
 // hasVersion3 reports whether the node knows the connections and messages of cluster version 3.

@@ -155,6 +155,7 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 func (n *Node) Start() {
 	n.listening = time.Now()
 	n.running.Go(func() { n.accept(n.listener) })
+	n.running.Go(n.restoreForwarding)
 	n.mu.Lock()
 	n.syncLinks()
 	n.mu.Unlock()

@@ -36,7 +36,8 @@ func (n *Node) Resume(ctx context.Context, after uint64, origin func() forwarded
 			tunnel.Close()
 			return nil, 0, errNotResumed
 		}
-		if !errors.Is(err, ErrNoLeader) || ctx.Err() != nil || n.ctx.Err() != nil {
+		timedOut := errors.Is(err, ErrNoLeader) || errors.Is(err, errForwarding)
+		if !timedOut || ctx.Err() != nil || n.ctx.Err() != nil {
 			return tunnel, term, err
 		}
 		if supported && n.expectsLeader() {

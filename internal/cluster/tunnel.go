@@ -27,6 +27,8 @@ const (
 // ErrNoLeader reports that no leader accepted a client in time.
 var ErrNoLeader = errors.New("the cluster has no serving leader; check that a majority of the nodes is running, connected and not overloaded")
 
+var errForwarding = errors.New("this node cannot forward clients to the leader; check the network between them, or use another node")
+
 // forwarding is the part of a Node that relays clients to the leader.
 type forwarding struct {
 	tunnels atomic.Int64
@@ -145,6 +147,9 @@ func (n *Node) Forward(ctx context.Context, o forwarded.Origin) (net.Conn, error
 	if n.diskFull.Load() {
 		return nil, errors.New("this node's disk is full; free space, or use another node")
 	}
+	if v, connected, _ := n.watchLeader(); connected && v.forwardingFails {
+		return nil, errForwarding
+	}
 	return nil, ErrNoLeader
 }
 
@@ -188,20 +193,40 @@ func (n *Node) openTunnel(ctx context.Context, v view, p preamble) (net.Conn, er
 // needs a connection for each client.
 func (n *Node) connectTunnel(ctx context.Context, v view) (halfCloser, error) {
 	if !n.supportsMux(v.leader) {
-		return n.dialLeader(ctx, v, forClient)
-	}
-	n.dialing.Lock()
-	defer n.dialing.Unlock()
-	if n.mux == nil || n.muxView != v.ctx || n.mux.Err() != nil {
-		c, err := n.dialLeader(ctx, v, forClients)
+		c, _, release, err := n.dialLeader(ctx, v, forClient)
 		if err != nil {
 			return nil, err
 		}
-		mux := forwarded.NewMux(c, nil)
-		n.running.Go(func() { mux.Serve() })
-		n.mux, n.muxView = mux, v.ctx
+		return &tunnel{halfCloser: c, release: release}, nil
 	}
-	return n.mux.Open()
+	mux, err := n.connectMux(ctx, v)
+	if err != nil {
+		return nil, err
+	}
+	return mux.Open()
+}
+
+// connectMux returns the shared connection to the leader, and replaces one that has ended.
+func (n *Node) connectMux(ctx context.Context, v view) (*forwarded.Mux, error) {
+	n.dialing.Lock()
+	defer n.dialing.Unlock()
+	if n.mux != nil && n.muxView == v.ctx && n.mux.Err() == nil {
+		return n.mux, nil
+	}
+	c, leader, release, err := n.dialLeader(ctx, v, forClients)
+	if err != nil {
+		if !errors.Is(ctx.Err(), context.Canceled) { // otherwise the client has left
+			n.setForwardingFails(v, true)
+		}
+		return nil, err
+	}
+	mux := forwarded.NewMux(newBulkConn(c), nil)
+	n.running.Go(func() {
+		defer release()
+		n.serveWatched(mux, c, leader, func(fails bool) { n.setForwardingFails(v, fails) })
+	})
+	n.mux, n.muxView = mux, v.ctx
+	return mux, nil
 }
 
 func (n *Node) supportsMux(name string) bool {
@@ -211,22 +236,18 @@ func (n *Node) supportsMux(name string) bool {
 	return l != nil && l.up != nil && l.report.MaxVersion >= handoverVersion
 }
 
-// dialLeader returns a connection that closes when the view ends.
-func (n *Node) dialLeader(ctx context.Context, v view, purpose string) (halfCloser, error) {
-	c, _, err := n.dial(ctx, v.leader, purpose)
+// dialLeader returns a connection that closes when the view ends, unless release is called first.
+func (n *Node) dialLeader(ctx context.Context, v view, purpose string) (c *peerConn, leader report, release func(), err error) {
+	c, leader, err = n.dial(ctx, v.leader, purpose)
 	if err != nil {
-		return nil, err
+		return nil, report{}, nil, err
 	}
 	// Closing must discard unsent bytes. The kernel would otherwise deliver them when a partition
 	// heals, behind the messages that the client has published on its next connection.
 	c.socket.Conn.(*net.TCPConn).SetLinger(0)
 	// The delay lets the last frames of a leader that stopped in an orderly way reach the client.
 	stop := context.AfterFunc(v.ctx, func() { time.AfterFunc(retryInterval, c.closeOnDone) })
-	t := &tunnel{halfCloser: c, release: func() { stop() }}
-	if purpose == forClients {
-		t.halfCloser = newBulkConn(c)
-	}
-	return t, nil
+	return c, leader, func() { stop() }, nil
 }
 
 // CloseClients closes the connections that clients made to this node. The leader first sends
@@ -323,13 +344,17 @@ func (n *Node) serveClients(c *peerConn, h hello) error {
 	case forClient:
 		return n.receiveClient(c, h.Report.Name)
 	case forClients:
-		return forwarded.NewMux(newBulkConn(c), func(s *forwarded.Stream) {
+		mux := forwarded.NewMux(newBulkConn(c), func(s *forwarded.Stream) {
 			n.running.Go(func() {
 				if err := n.receiveClient(s, h.Report.Name); err != nil {
 					s.Close()
 				}
 			})
-		}).Serve()
+		})
+		if !h.Report.TunnelKeepAlives { // no frame makes such a follower respond
+			return mux.Serve()
+		}
+		return n.serveWatched(mux, c, h.Report, func(bool) {})
 	case forRequest:
 		return n.receiveRequest(c, h.Report.Name)
 	}

@@ -28,12 +28,14 @@ type view struct {
 	leaderChanges, installed uint64
 	diverged                 []uint64 // member IDs
 	rival                    string   // see claims.rival
+	forwardingFails          bool     // see setForwardingFails
 }
 
 // renewView ends the view's context, and with it the tunnels and snapshots. n.mu must be held.
 func (n *Node) renewView() {
 	n.view.cancel()
 	n.view.ctx, n.view.cancel = context.WithCancel(n.ctx)
+	n.view.forwardingFails = false
 	n.announceChange()
 }
 
@@ -153,6 +155,7 @@ func (n *Node) report() report {
 		Founding:     n.cfg.defaultVersion(),
 		availability: n.availability(), Stalled: n.stalled.Load(), Unstable: n.unstable.Load(), Resources: n.cfg.Resources(),
 		AutoJoin: n.cfg.AutoJoin, Copy: n.copyProgress(), AwaitsStop: n.awaitsStop.holds(), MayStop: n.mayStop.holds(),
+		TunnelKeepAlives: true,
 	}
 	if n.loaded.Load() {
 		r.Damaged = len(n.damagedFiles())
@@ -163,6 +166,7 @@ func (n *Node) report() report {
 	n.clocks.describe(n.readClocks(), &r)
 	r.ID, r.Cluster, r.Membership, r.Lag = n.identity.ID, n.identity.Cluster, n.view.membership, n.view.lag
 	r.LagBytes = n.view.lagBytes
+	r.ForwardingFails = n.view.forwardingFails
 	r.NeededTimeout = time.Duration(n.neededTimeout.Load())
 	r.Log, r.DiskFull, r.Throttling = n.view.log, n.diskFull.Load(), n.throttling()
 	r.CommitDelays, r.Diverged, r.Rival = n.view.commitDelays, n.view.diverged, n.view.rival
@@ -257,6 +261,7 @@ func (n *Node) Status() status.Cluster {
 		node.Damaged, node.Log, node.Resources = r.Damaged, r.Log, r.Resources
 		node.Drained, node.DiskFull, node.Preferred = r.Drained, r.DiskFull, r.Preferred
 		node.DiskUnstable = r.Unstable
+		node.ForwardingFails = r.ForwardingFails && s.Serving && x.Name != v.leader
 		node.Recovering, node.LogDamage = r.Recovering, r.LogDamage
 		node.MaxVersion, node.Peers, node.ClaimedBy, node.ClockOffsetMillis = r.MaxVersion, r.Peers, r.Rival, r.ClockOffset
 		if r.AutoJoin {

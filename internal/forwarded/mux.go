@@ -77,6 +77,27 @@ func (m *Mux) Open() (*Stream, error) {
 	return m.add(m.lastID), nil
 }
 
+// KeepAlive sends a frame that the peer ignores, unless other frames are waiting.
+func (m *Mux) KeepAlive() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if len(m.out) == 0 {
+		m.queue(frameCredit, 0, 0) // no stream has this ID
+	}
+}
+
+// Ping is KeepAlive for an accepting side that sends no keepalives. It opens an empty stream, so that
+// the peer responds by closing it.
+func (m *Mux) Ping() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if len(m.out) < maxBatch {
+		m.lastID++
+		m.queue(frameOpen, m.lastID, 0)
+		m.queue(frameFinish, m.lastID, 0)
+	}
+}
+
 func (m *Mux) fail(err error) {
 	m.conn.Close()
 	m.mu.Lock()
