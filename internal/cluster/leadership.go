@@ -215,6 +215,33 @@ func (c *core) best(reports map[string]report, reason error) (best member, found
 	return best, found
 }
 
+// promptSuccessors returns the healthy voters that lack at most one batch of entries. A transfer to
+// any of them is about as quick as one to the most current voter.
+func (c *core) promptSuccessors(reports map[string]report) (successors []member) {
+	lag := c.lagBytes(c.raw.Status().Progress, reports)
+	for _, x := range c.applied.Membership.Members {
+		r := reports[x.Name]
+		if x.ID != c.id && c.unfit(x, r) == nil && !r.Unstable && lag[x.ID] <= int64(batchSteps*c.tailStep) {
+			successors = append(successors, x)
+		}
+	}
+	return successors
+}
+
+// lastRestarted returns the candidate that started last, if that was within the leader's uptime. A
+// rolling restart has passed that node, so it will not have to hand over again. The preferred leader
+// is left to placement, because it may have restarted after repeated crashes.
+func lastRestarted(candidates []member, reports map[string]report, uptime time.Duration) (last member, found bool) {
+	shortest := uptime.Milliseconds()
+	for _, x := range candidates {
+		if r := reports[x.Name]; r.Resources.UptimeMillis < shortest && !r.Preferred {
+			shortest = r.Resources.UptimeMillis
+			last, found = x, true
+		}
+	}
+	return last, found
+}
+
 // chooseSuccessor validates the named node, or picks one. It picks the preferred leader if
 // possible, because any other choice would cause a second handover.
 func (n *Node) chooseSuccessor(c *core, reports map[string]report, name string) (member, error) {
@@ -230,6 +257,11 @@ func (n *Node) chooseSuccessor(c *core, reports map[string]report, name string) 
 	}
 	if x, ready := n.preferred(c, reports); ready && !n.backingOff() {
 		return x, nil
+	}
+	if n.stopping.Load() || n.drained.Load() {
+		if x, found := lastRestarted(c.promptSuccessors(reports), reports, time.Since(n.started)); found {
+			return x, nil
+		}
 	}
 	if x, found := c.best(reports, nil); found {
 		return x, nil
