@@ -166,7 +166,7 @@ func (s *simulation) transfer(m *pb.Message, to *simNode, ok bool) bool {
 		to.branch = snapshot.branch
 		d, discarded := to.core.disk, to.core.disk.discarded.Load()
 		replica.Sort(snapshot.Files)
-		err := d.fetch(snapshot.state, s.source(from), to.free())
+		err := d.fetch(snapshot.state, s.source(from).OneByOne, to.free())
 		if err == nil {
 			err = d.store.Sync(snapshot.Files)
 		}

@@ -123,7 +123,13 @@ func (n *Node) sendSnapshot(ctx context.Context, name string, m *pb.Message, s s
 			return 0, err
 		}
 	}
-	return n.serveFiles(ctx, c)
+	sent, err := n.serveFiles(ctx, c)
+	if err != nil {
+		// Closing with unread requests would reset the connection, and discard the data and the error.
+		c.SetReadDeadline(deadline(handshakeTimeout))
+		io.Copy(io.Discard, c)
+	}
+	return sent, err
 }
 
 // writeFiles sends a list of any length in pieces. An empty piece ends it.
@@ -219,17 +225,56 @@ func (c *peerConn) prepareFetch() {
 func (n *Node) source(c *peerConn, request fetchRequest) replica.Source {
 	return func(f replica.File, from int64, w io.Writer) error {
 		request.File, request.From = &f, from
-		err := c.writeJSON(request)
-		for err == nil && from < f.Size {
-			var chunk []byte
-			if chunk, err = c.expect(frameData); err == nil {
-				_, err = w.Write(chunk)
-				from += int64(len(chunk))
-				n.fetched.Add(uint64(len(chunk)))
-			}
+		if err := c.writeJSON(request); err != nil {
+			return err
 		}
-		return err
+		return n.receiveData(c, f.Size-from, w)
 	}
+}
+
+// maxRequestBytes bounds the requests in flight, except for a single larger one. They must fit into
+// the socket buffers, because the peer reads none while it waits to send a file.
+const maxRequestBytes = 32 << 10
+
+// pipeline is like source, but saves the round trip for each file. Every release responds in order.
+func (n *Node) pipeline(c *peerConn) replica.Pipeline {
+	return func(unsent []replica.Remainder) replica.Source {
+		var sizes []int // of the requests in flight
+		total := 0
+		return func(f replica.File, from int64, w io.Writer) error {
+			for len(unsent) > 0 {
+				request := encodeJSON(fetchRequest{File: &unsent[0].File, From: unsent[0].From})
+				if total > 0 && total+len(request) > maxRequestBytes {
+					break
+				}
+				if err := c.write(frameJSON, request); err != nil {
+					return err
+				}
+				unsent = unsent[1:]
+				sizes = append(sizes, len(request))
+				total += len(request)
+			}
+			total -= sizes[0]
+			sizes = sizes[1:]
+			return n.receiveData(c, f.Size-from, w)
+		}
+	}
+}
+
+// receiveData copies the response to one fetch request to w.
+func (n *Node) receiveData(c *peerConn, size int64, w io.Writer) error {
+	for size > 0 {
+		chunk, err := c.expect(frameData)
+		if err != nil {
+			return err
+		}
+		size -= int64(len(chunk))
+		n.fetched.Add(uint64(len(chunk)))
+		if _, err := w.Write(chunk); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // receiveSnapshot fetches a snapshot's files and then passes it to Raft.
@@ -251,7 +296,7 @@ func (n *Node) receiveSnapshot(c *peerConn, from report) error {
 	}
 	if needed { // otherwise Raft only answers with its commit index
 		n.cfg.Log.Info("receiving snapshot", "from", from.Name, "index", s.Index, "files", len(s.Files))
-		err = n.fetchSnapshot(s, n.source(c, fetchRequest{}))
+		err = n.fetchSnapshot(s, n.pipeline(c))
 	}
 	if err != nil {
 		n.cfg.Log.Warn("snapshot transfer failed; it will resume", "error", err)
@@ -279,7 +324,7 @@ func (c *peerConn) readSnapshot(from report) (m *pb.Message, s state, err error)
 }
 
 // fetchSnapshot also syncs the files, which would otherwise hold up the Raft goroutine.
-func (n *Node) fetchSnapshot(s state, src replica.Source) error {
+func (n *Node) fetchSnapshot(s state, src replica.Pipeline) error {
 	n.copying.Store(&snapshotCopy{bytes: n.disk.store.Missing(s.Files), fetched: n.fetched.Load()})
 	defer n.copying.Store(nil)
 	if err := n.disk.fetch(s, src, n.cfg.FreeSpace()-DiskHeadroom); err != nil {

@@ -200,16 +200,11 @@ func (d *disk) noteDiscarded(index uint64) error {
 // fetch copies the files of a snapshot from src. spare is the free space that it may use. It keeps
 // the files that the snapshot replaces if they leave plenty of that, because they are all that
 // remains if the other members are lost.
-func (d *disk) fetch(s state, src replica.Source, spare int64) error {
+func (d *disk) fetch(s state, src replica.Pipeline, spare int64) error {
 	if d.store.Missing(s.Files) > spare/2 {
 		if err := d.discard(s); err != nil {
 			return err
 		}
 	}
-	for _, f := range s.Files {
-		if err := d.store.Fetch(f, src); err != nil {
-			return fmt.Errorf("%s: %w", f.Name, err)
-		}
-	}
-	return nil
+	return d.store.FetchAll(s.Files, src)
 }

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
+	"slices"
 	"sync"
 
 	"github.com/firemq/firemq/internal/iopace"
@@ -23,6 +25,22 @@ const syncInterval = 8 << 20
 
 // Source writes the bytes of f from an offset to f.Size.
 type Source func(f File, from int64, w io.Writer) error
+
+// Remainder is the part of a file from an offset to its end.
+type Remainder struct {
+	File File
+	From int64
+}
+
+// Pipeline returns a Source that may request the ranges ahead. The caller reads exactly those ranges
+// in their order, or stops using the Pipeline.
+type Pipeline func([]Remainder) Source
+
+// OneByOne is a Pipeline that requests nothing ahead.
+func (src Source) OneByOne([]Remainder) Source { return src }
+
+// planFiles is how many local copies a fetch examines at a time, while the sender waits.
+const planFiles = 1024
 
 // copyRange writes the stored bytes of f, starting at from, to w.
 func (s *Store) copyRange(f File, from int64, w io.Writer) error {
@@ -143,22 +161,69 @@ func (s *Store) CopyContentRange(f File, from, to int64, w io.Writer) error {
 	return CopyRange(w, content{&f, h}, from, to)
 }
 
-// Fetch completes the stored copy of f from src, without syncing it. It resumes an earlier attempt.
-func (s *Store) Fetch(f File, src Source) error {
-	if s.copyOf(f.ID).intact >= f.Size {
-		return nil
+// Fetch is FetchAll for one file.
+func (s *Store) Fetch(f File, src Source) error { return s.FetchAll([]File{f}, src.OneByOne) }
+
+// FetchAll completes the stored copies of files, without syncing them. It resumes an earlier attempt.
+func (s *Store) FetchAll(files []File, pipeline Pipeline) error {
+	for part := range slices.Chunk(files, planFiles) {
+		ranges, err := s.remaining(part)
+		if err != nil {
+			return err
+		}
+		mismatched, err := s.downloadAll(ranges, pipeline)
+		if err == nil { // a crash can leave holes in the earlier attempt
+			mismatched, err = s.downloadAll(mismatched, pipeline)
+		}
+		if err != nil {
+			return err
+		}
+		if len(mismatched) > 0 {
+			return fmt.Errorf("%s: %w", mismatched[0].File.Name, errChecksum)
+		}
 	}
-	err := s.download(f, src, true)
-	if errors.Is(err, errChecksum) { // a crash left holes in the earlier attempt
-		err = s.download(f, src, false)
+	return nil
+}
+
+// remaining returns a range for each file that is not known to be intact. The range is empty if the
+// copy only has to be created or verified.
+func (s *Store) remaining(files []File) (ranges []Remainder, _ error) {
+	for _, f := range files {
+		if s.copyOf(f.ID).intact >= f.Size {
+			continue
+		}
+		r := Remainder{File: f}
+		h, err := s.fs.Open(s.Path(f))
+		if err == nil {
+			r.From, err = h.Size()
+			h.Close()
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, fmt.Errorf("%s: %w", f.Name, err)
+		}
+		ranges = append(ranges, r)
 	}
-	return err
+	return ranges, nil
+}
+
+// downloadAll returns the whole range of each file that has a wrong checksum afterwards.
+func (s *Store) downloadAll(ranges []Remainder, pipeline Pipeline) (mismatched []Remainder, _ error) {
+	src := pipeline(slices.DeleteFunc(slices.Clone(ranges), func(r Remainder) bool { return r.From >= r.File.Size }))
+	for _, r := range ranges {
+		err := s.download(r.File, src, r.From)
+		if errors.Is(err, errChecksum) {
+			mismatched = append(mismatched, Remainder{File: r.File})
+		} else if err != nil {
+			return nil, fmt.Errorf("%s: %w", r.File.Name, err)
+		}
+	}
+	return mismatched, nil
 }
 
 // Repair overwrites a damaged file from src. Memory mappings of the file see the result.
 func (s *Store) Repair(f File, src Source) error {
 	s.Close() // Apply may be writing to a file that was deleted
-	if err := s.download(f, src, false); err != nil {
+	if err := s.download(f, src, 0); err != nil {
 		return err
 	}
 	return s.repaired(f)
@@ -201,7 +266,7 @@ func (s *Store) forgetSync(f File) {
 	s.copies[f.ID] = c
 }
 
-func (s *Store) download(f File, src Source, resume bool) error {
+func (s *Store) download(f File, src Source, from int64) error {
 	s.writing.Lock()
 	h, err := s.openOrCreate(f)
 	s.writing.Unlock()
@@ -209,11 +274,8 @@ func (s *Store) download(f File, src Source, resume bool) error {
 		return err
 	}
 	defer h.Close()
-	w := &syncingWriter{file: h}
-	if resume {
-		w.offset, err = h.Size()
-	}
-	if err == nil && w.offset < f.Size {
+	w := &syncingWriter{file: h, offset: from}
+	if w.offset < f.Size {
 		err = src(f, w.offset, w)
 	}
 	s.note(f.ID, w.offset, -1, -1)
