@@ -274,6 +274,12 @@ func TestClusterWithoutLeader(t *testing.T) {
 	m.responds("GET //metrics", nil, 200, "firemq_cluster_has_leader 0")
 }
 
+func TestSlowDiskIsAFinding(t *testing.T) {
+	leader, _ := startPair(t)
+	leader.change(func() { leader.view.Nodes[2].DiskSlow = true })
+	leader.finding("cluster-node-disk-slow", "firemq@c")
+}
+
 func TestOnlyTheLeaderIsReadyWithAnUnstableDisk(t *testing.T) {
 	leader, follower := startPair(t)
 	for i := range leader.view.Nodes {

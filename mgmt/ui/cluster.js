@@ -9,7 +9,7 @@ import { ask, formDialog } from "./form.js";
  *   mem_alarm: boolean, disk_free: number, disk_free_alarm: boolean, drained: boolean,
  *   commit_delay: number, throttling: boolean, recovering: boolean, disk_full: boolean,
  *   diverged: boolean, claimed_by?: string, clock_offset: number,
- *   disk_unstable?: boolean, forwarding_fails?: boolean }} Member
+ *   disk_slow?: boolean, disk_unstable?: boolean, forwarding_fails?: boolean }} Member
  * @typedef {{ user: { admin: boolean }, refresh: () => void }} Context
  */
 
@@ -55,6 +55,7 @@ const member = (n, connected, remove) => card(n.name,
     n.reachable && n.recovering && badge("recovering", "The node's Raft log was damaged. It does not vote until it has caught up", "warn"),
     n.reachable && n.disk_full && badge("disk full", "The node cannot store log entries", "warn"),
     n.commit_delay >= 1000 && badge("delaying commits", "Confirms wait for this node", "warn"),
+    n.reachable && n.disk_slow && badge("disk slow", "The disk is much slower than those of the other nodes", "warn"),
     n.reachable && n.disk_unstable && badge("disk unstable", "The disk stalls repeatedly, which disconnects the node's clients", "warn"),
     n.reachable && n.forwarding_fails && badge("not forwarding", "The node cannot forward its clients to the leader", "warn"),
     n.reachable && n.throttling && badge("throttling", "Publishers are throttled until the node has caught up", "warn"),

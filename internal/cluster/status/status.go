@@ -78,6 +78,8 @@ type Node struct {
 	LogDamage string `json:"log_damage,omitempty"`
 	// DiskFull reports that the node cannot store log entries, and waits for free space.
 	DiskFull bool `json:"disk_full"`
+	// DiskSlow reports that the node syncs its Raft log much more slowly than a majority does.
+	DiskSlow bool `json:"disk_slow,omitempty"`
 	// DiskUnstable reports that the node's disk has stalled repeatedly, and last within a minute.
 	DiskUnstable bool `json:"disk_unstable,omitempty"`
 	// ForwardingFails reports that the node's connection for clients does not reach the serving leader.

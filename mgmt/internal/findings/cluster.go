@@ -92,6 +92,11 @@ func (d *doctor) cluster() {
 				"It omits "+strings.Join(unlisted, ", ")+". If this node is replaced while they are down, it founds a second cluster.",
 				"List all members in its --cluster-peers, and restart it.")
 		}
+		if n.DiskSlow {
+			found("cluster-node-disk-slow", "The node's disk is much slower than those of the other nodes.",
+				"Publisher confirms wait for it while the node leads, so it hands over leadership if it can.",
+				"Check the latency and the throughput limit of the node's disk.")
+		}
 		if n.DiskUnstable {
 			found("cluster-node-disk-unstable", "The node's disk stalls repeatedly, which disconnects its clients.",
 				"Unless the node leads, it fails its readiness check until a minute has passed without a stall.",

@@ -38,6 +38,7 @@ var severities = map[string]string{
 	"cluster-node-clock":                 api.Warning,
 	"cluster-node-damaged":               api.Warning,
 	"cluster-node-delays-commits":        api.Warning,
+	"cluster-node-disk-slow":             api.Warning,
 	"cluster-node-disk-unstable":         api.Warning,
 	"cluster-node-not-forwarding":        api.Warning,
 	"cluster-node-peer-list":             api.Warning,

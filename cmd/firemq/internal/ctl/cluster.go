@@ -163,6 +163,9 @@ func nodeState(n status.Node) string {
 	if n.DiskFull {
 		state += ", disk full (waiting for free space)"
 	}
+	if n.DiskSlow {
+		state += ", disk slow"
+	}
 	if n.DiskUnstable {
 		state += ", disk unstable"
 	}

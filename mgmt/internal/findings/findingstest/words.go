@@ -67,6 +67,8 @@ var findings = map[string]words{
 		"Check or replace the node's disk. This finding ends when the node restarts."},
 	"cluster-node-disk-full": {api.Critical, "node", `The node's disk is full\.`, `It cannot store log entries .+`,
 		"Free or add disk space on that node. It then continues without a restart."},
+	"cluster-node-disk-slow": {api.Warning, "node", `The node's disk is much slower .+`, `Publisher confirms wait for it .+`,
+		"Check the latency and the throughput limit of the node's disk."},
 	"cluster-node-disk-unstable": {api.Warning, "node", `The node's disk stalls repeatedly, .+`, `Unless the node leads, .+`,
 		"Check the latency and the throughput limit of the node's disk."},
 	"cluster-node-not-forwarding": {api.Warning, "node", `The node cannot forward its clients .+`, `It fails its readiness check .+`,
