@@ -48,6 +48,8 @@ type coreConfig struct {
 	logger  raft.Logger
 	send    func(*pb.Message) (queued bool) // must not block
 	onApply func(*pb.Entry)                 // for the simulation; may be nil
+	// saveLog, if not nil, replaces log.Save for a batch, so that the core needs no clock to time it.
+	saveLog func(*wal.Log, *pb.HardState, []*pb.Entry) error
 	// The entries kept in memory for lagging followers are at most tailSteps times tailStep bytes.
 	tailStep, tailSteps int
 	// cleared is a committed entry that removes the last file with damaged data in the log, or 0. The
@@ -84,6 +86,9 @@ type core struct {
 
 // newCore resumes from the durable state and the WAL's entries after it.
 func newCore(cfg coreConfig, hard *pb.HardState, entries []*pb.Entry) (*core, error) {
+	if cfg.saveLog == nil {
+		cfg.saveLog = (*wal.Log).Save
+	}
 	c := &core{coreConfig: cfg, MemoryStorage: raft.NewMemoryStorage(), applied: cfg.disk.durable.head()}
 	c.hard = &pb.HardState{
 		Term: new(max(hard.GetTerm(), c.applied.Term)), Vote: new(hard.GetVote()),

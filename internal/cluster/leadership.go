@@ -204,11 +204,18 @@ func (c *core) unfit(x member, r report) error {
 // minLeaderSpace is the free space that a successor needs to recover and to store acks.
 func (c *core) minLeaderSpace() int64 { return 16 * int64(c.tailStep) }
 
-// best returns the most current other voter for which unfit returns the given reason.
+// best returns the most current other voter for which unfit returns the given reason. A voter with a
+// slow disk comes last, because it would hand over again.
 func (c *core) best(reports map[string]report, reason error) (best member, found bool) {
 	progress := c.raw.Status().Progress // nil on a follower
+	better := func(x, y member) bool {
+		if slow := reports[x.Name].DiskSlow; slow != reports[y.Name].DiskSlow {
+			return !slow
+		}
+		return progress[x.ID].Match > progress[y.ID].Match
+	}
 	for _, x := range c.applied.Membership.Members {
-		if x.ID != c.id && c.unfit(x, reports[x.Name]) == reason && (!found || progress[x.ID].Match > progress[best.ID].Match) {
+		if x.ID != c.id && c.unfit(x, reports[x.Name]) == reason && (!found || better(x, best)) {
 			best, found = x, true
 		}
 	}
@@ -221,7 +228,7 @@ func (c *core) promptSuccessors(reports map[string]report) (successors []member)
 	lag := c.lagBytes(c.raw.Status().Progress, reports)
 	for _, x := range c.applied.Membership.Members {
 		r := reports[x.Name]
-		if x.ID != c.id && c.unfit(x, r) == nil && !r.Unstable && lag[x.ID] <= int64(batchSteps*c.tailStep) {
+		if x.ID != c.id && c.unfit(x, r) == nil && !r.Unstable && !r.DiskSlow && lag[x.ID] <= int64(batchSteps*c.tailStep) {
 			successors = append(successors, x)
 		}
 	}

@@ -71,6 +71,7 @@ type Node struct {
 	finalTerms
 	forwarding
 	timeouts
+	diskSpeed
 	term          atomic.Pointer[Term]
 	stalled       atomic.Bool // see watchdog
 	unstable      atomic.Bool // see stallHistory
@@ -218,7 +219,7 @@ func (n *Node) load(id identity, found *stored) (err error) {
 		n.cfg.Log.Warn("discarded an incomplete write at the end of the Raft log; it was never acknowledged", "position", torn)
 	}
 	n.core, err = n.home.resume(*found, coreConfig{
-		id: id.ID, logger: newRaftLogger(n.cfg.Log), send: n.send,
+		id: id.ID, logger: newRaftLogger(n.cfg.Log), send: n.send, saveLog: n.saveTimed,
 		tailStep: tailStep, tailSteps: int(min(maxTail, cmp.Or(n.cfg.MemoryLimit/16, maxTail)) / tailStep),
 	})
 	if err != nil {
@@ -296,6 +297,7 @@ func (n *Node) run(c *core) (err error) {
 			reachable := withoutDiverged(reports, n.cfg.Name)
 			n.reviewClaims(c, reachable)
 			n.reviewEnding(c, reachable)
+			n.reviewDiskSpeed(c, reachable)
 			c.reconcile(reachable, n.cfg.defaultVersion())
 			n.capacity.Store(newCapacity(c.applied.Membership, reachable, tailStep))
 			n.publishProgress(c, reachable)

@@ -78,7 +78,7 @@ func (p *placement) due(now time.Time, process string) bool {
 func (n *Node) preferred(c *core, reports map[string]report) (x member, ready bool) {
 	x, _ = c.applied.Membership.byName(n.cfg.PreferredLeader)
 	r := reports[x.Name]
-	return x, x.ID != c.id && r.Preferred && c.unfit(x, r) == nil
+	return x, x.ID != c.id && r.Preferred && !r.DiskSlow && c.unfit(x, r) == nil
 }
 
 // reviewPlacement starts an automatic handover if one is due. It runs on the Raft goroutine.
@@ -107,12 +107,17 @@ func (n *Node) reviewPlacement(c *core) {
 		process = reports[next.Name].Process
 	}
 	if n.due(now, process) {
-		n.running.Go(func() {
-			if err := n.stepDown(n.ctx, t.number, next.Name); err != nil {
-				n.cfg.Log.Warn("automatic leadership transfer postponed", "error", err)
-			}
-		})
+		n.startHandover(t, next)
 	}
+}
+
+// startHandover runs stepDown in the background, because that waits for the Raft goroutine.
+func (n *Node) startHandover(t *Term, next member) {
+	n.running.Go(func() {
+		if err := n.stepDown(n.ctx, t.number, next.Name); err != nil {
+			n.cfg.Log.Warn("automatic leadership transfer postponed", "error", err)
+		}
+	})
 }
 
 // firstFit is like best, but its choice does not change with every entry.

@@ -190,7 +190,7 @@ func (c *core) save(w *work) error {
 		}
 	}
 	if w.MustSync {
-		if err := c.log.Save(c.hard, w.Entries); err != nil {
+		if err := c.saveLog(c.log, c.hard, w.Entries); err != nil {
 			return err
 		}
 	}

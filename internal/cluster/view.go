@@ -167,6 +167,8 @@ func (n *Node) report() report {
 	r.ID, r.Cluster, r.Membership, r.Lag = n.identity.ID, n.identity.Cluster, n.view.membership, n.view.lag
 	r.LagBytes = n.view.lagBytes
 	r.ForwardingFails = n.view.forwardingFails
+	r.SyncTime = time.Duration(n.syncTime.Load())
+	r.DiskSlow = n.diskSlow.Load()
 	r.NeededTimeout = time.Duration(n.neededTimeout.Load())
 	r.Log, r.DiskFull, r.Throttling = n.view.log, n.diskFull.Load(), n.throttling()
 	r.CommitDelays, r.Diverged, r.Rival = n.view.commitDelays, n.view.diverged, n.view.rival
@@ -260,6 +262,7 @@ func (n *Node) Status() status.Cluster {
 		node.AwaitsStop, node.Stopping = up && r.AwaitsStop, up && (r.MayStop || r.Stopping)
 		node.Damaged, node.Log, node.Resources = r.Damaged, r.Log, r.Resources
 		node.Drained, node.DiskFull, node.Preferred = r.Drained, r.DiskFull, r.Preferred
+		node.DiskSlow = r.DiskSlow
 		node.DiskUnstable = r.Unstable
 		node.ForwardingFails = r.ForwardingFails && s.Serving && x.Name != v.leader
 		node.Recovering, node.LogDamage = r.Recovering, r.LogDamage

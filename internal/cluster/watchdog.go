@@ -1,6 +1,9 @@
 package cluster
 
-import "time"
+import (
+	"runtime"
+	"time"
+)
 
 // watchdog disconnects the clients of a node whose Raft goroutine is stuck in disk I/O or waits for space.
 // That goroutine cannot notice that the other nodes have elected a new leader. The watchdog does no I/O,
@@ -10,6 +13,9 @@ func (n *Node) watchdog() {
 	var stalls stallHistory
 	for suspected, asleep := false, time.Now(); sleep(n.ctx, reportInterval); asleep = time.Now() {
 		lag, clients := time.Since(asleep)-reportInterval, 0
+		// A timer's goroutine skips the run queue, in which one that returns from an fsync has to wait.
+		runtime.Gosched()
+		n.cpuWait.Store(int64(time.Since(asleep) - reportInterval))
 		if n.cfg.Clients != nil {
 			clients = n.cfg.Clients()
 		}
