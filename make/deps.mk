@@ -22,7 +22,7 @@ RUST_SOURCES := $(shell find sdk/rust examples/rust -name target -prune -o -type
 npm = $(addsuffix /node_modules/.installed,$(1))
 
 .PHONY: packaging-deps examples-deps amqp-tools mosquitto rabbitmq prometheus proxies slapd iproute2
-.PHONY: chromium shellcheck nats perftest
+.PHONY: chromium shellcheck nats perftest strace
 
 # $(call debian,PROGRAM,PACKAGE) installs a Debian package unless its program is present.
 debian = command -v $(1) >/dev/null || { \
@@ -167,6 +167,8 @@ slapd:
 
 iproute2:
 	@$(call debian,ip,iproute2)
+strace:
+	@$(call debian,strace,strace)
 
 # The browser for the tests of the UI, and of the TypeScript SDK in a page.
 chromium:

@@ -62,7 +62,7 @@ peers-deps: clients-deps rabbitmq
 
 ## Check: The UI in a browser, Prometheus, LDAP, OAuth 2 and proxies
 test-integrations:
-integrations-deps: $(call npm,test/ui) chromium prometheus proxies slapd rabbitmq
+integrations-deps: strace $(call npm,test/ui) chromium prometheus proxies slapd rabbitmq
 
 ## Check: Steps of the wall clock, and the format fixtures ten years ahead
 test-clock:

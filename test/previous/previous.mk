@@ -12,7 +12,7 @@ test-previous: previous-deps $(GO_WORK) $(if $(CANDIDATE),.cache/bin/firemq-$(CA
 	$(if $(filter-out Programs Scripts OwnTests OwnTests/%,$(COMPARE)),$(error COMPARE must be Programs or Scripts or OwnTests[/PACKAGES]))
 	$(WORKSPACE) FIREMQ_BIN=$(TEST_BIN)$(CANDIDATE:%=-%) \
 		FIREMQ_PREVIOUS=$(PREVIOUS) FIREMQ_PREVIOUS_BIN=$(TEST_BIN)-$(PREVIOUS) \
-		go test -C test -v -count=1 -vet=off -p=1 -parallel=3 -timeout=90m -run='^TestPrevious$(COMPARE)' ./previous ./oracle
+		go test -C test -v -count=1 -vet=off -p=1 -parallel=3 -timeout=90m -run='^TestPrevious$(COMPARE)' ./previous ./oracle ./cluster
 previous-deps: .cache/bin/firemq-$(PREVIOUS) .cache/previous/$(PREVIOUS)/tests.txt
 
 # The source of a release, and the list of its tests. Without the main package, a test that ignores

@@ -67,6 +67,7 @@ var rules = []rule{
 	{"test", "test/crash", "Kill *OpenWhole* *OpensWhole"},
 	{"test", "test/internal/suite", "Every* CIRunsEveryJob Assignment OutputOf* Omitted* Tally"},
 
+	{"load", "test/cluster", "SnapshotNeedsNoRoundTripPerFile"},
 	{"load", "test/pressure", "*"},
 	{"load", "test/scale", "*"},
 
@@ -82,6 +83,7 @@ var rules = []rule{
 
 	// The job "previous" runs these with two binaries.
 	{"make test-previous", "test/previous", "Previous*"},
+	{"make test-previous", "test/cluster", "Previous*"},
 	{"make test-previous", "test/oracle", "Previous*"},
 
 	{"peers", "test/oracle", "RandomCombinations RollingRestart"},
@@ -123,6 +125,7 @@ var rules = []rule{
 	{"integrations", "test/prometheus", "*"},
 	{"integrations", "test/security", "Interop*"},
 	{"integrations", "test/ui", "*"},
+	{"integrations", "test/cluster", "InteropLeaderWithASlowDiskHandsOver"},
 
 	{"more-clients", "bench", "RunOverNATS"},
 	{"more-clients", "test/amqp10", "Interop*"},
