@@ -34,5 +34,9 @@ func (m *lossModel) checkRestore() {
 		m.restoreMessages(TrashFilter{Name: name}, Transfer{To: "restored"})
 	}
 	m.crash()
+	m.passTimers()                                                        // a message keeps its due time
+	for _, body := range m.trashedBodies(TrashFilter{Name: "restored"}) { // and its own TTL
+		m.put("restored", body)
+	}
 	m.requireUnprocessed(strings.Fields(strings.ReplaceAll(m.takeAll("restored"), "*", "")))
 }

@@ -35,7 +35,7 @@ type TrashOptions struct {
 	Enabled func() bool
 
 	Keep       time.Duration // 0: 24 hours
-	QueueBytes int64         // for each queue and routine reason; 0: 64 MiB
+	QueueBytes int64         // for each queue and routine reason, and a quarter for max_length; 0: 64 MiB
 	// Limits returns the bounds of disk space and memory. margin is the free space above a disk alarm
 	// that Options.DiskSpace does not cover, such as another node's. It may be nil.
 	Limits func() (bytes, memory, margin int64)
@@ -93,10 +93,15 @@ func (tr *Trash) keep() int64 { return tr.opt.Keep.Milliseconds() }
 // limits returns the bounds for new entries. Any lock may be held.
 func (tr *Trash) limits() trash.Limits {
 	limits := *tr.bounds.Load()
-	if tr.b.budget.Alarm()&flow.Disk != 0 { // the sample can be a second old
+	if !tr.hasRoom() {
 		limits.Room = 0
 	}
 	return limits
+}
+
+// hasRoom also asks the alarm, because the sample can be a second old.
+func (tr *Trash) hasRoom() bool {
+	return tr.bounds.Load().Room > 0 && tr.b.budget.Alarm()&flow.Disk == 0
 }
 
 // Stats returns the totals. It takes no lock.

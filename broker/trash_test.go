@@ -252,7 +252,7 @@ func TestKeepAcknowledged(t *testing.T) {
 }
 
 func TestQueueBoundSparesTheEffectsOfActions(t *testing.T) {
-	n := newTestNode(t).useTrash(TrashOptions{QueueBytes: trash.DiskBytes(3, 3) + 20})
+	n := newTestNode(t).useTrash(TrashOptions{QueueBytes: 4 * (trash.DiskBytes(3, 3) + 20)})
 	n.classic("q")
 	n.put("q", repeated("a", 10))
 	n.purgeAll("q")

@@ -111,7 +111,7 @@ func (tr *Trash) Empty(c *Conn, f TrashFilter) (messages int, e *Error) {
 	for i, q := range sources {
 		counts[i] = q.countTrashed(&f)
 		if counts[i] > 0 {
-			effects = append(effects, Effect{Object: q.object(), Lost: Inventory{inventory.Stored: counts[i]}, Notes: []string{"They are in the trash."}})
+			effects = append(effects, Effect{Object: q.object(), Lost: Inventory{inventory.Stored: counts[i]}, Notes: []string{"They are erased from its trash."}})
 		}
 	}
 	if c.review != nil {

@@ -183,7 +183,7 @@ func (tr *Trash) emptyObjects(c *Conn, f TrashFilter, dryRun bool) (effects []Ef
 }
 
 func (o *keptObject) removal(messages int) Effect {
-	return Effect{Object: o.Source(), Deleted: true, Lost: Inventory{inventory.Stored: messages}, Notes: []string{"It is in the trash."}}
+	return Effect{Object: o.Source(), Deleted: true, Lost: Inventory{inventory.Stored: messages}, Notes: []string{"It is erased from the trash."}}
 }
 
 // drained reports whether no message is in the object's bins or on the way there.

@@ -117,12 +117,16 @@ func (q *Queue) protect() { q.trash.protected = q.sm.NextSeq() }
 // keep moves a stored entry to the bin, and reports whether the trash has room.
 func (q *Queue) keep(t *turn, e *queue.Entry, l *trash.Label) bool {
 	tr := q.b.trash
-	if tr.limits().Room == 0 {
+	if !tr.hasRoom() {
 		tr.account.Count(trash.LowDisk, 1)
 		return false
 	}
 	it := trash.Item{Seq: e.Seq, Pos: e.Position(), Size: e.Size, At: uint32(t.now / 1000)}
-	t.changes.Trash(q.id, q.addToBin(l, it), it)
+	entry := q.trash.bin.Continue(l, it)
+	if entry == nil {
+		entry = q.addToBin(l, it)
+	}
+	t.changes.Trash(q.id, entry, it)
 	if l.Rank == trash.Routine {
 		q.trash.bin.Trim(l.Reason, tr.opt.QueueBytes, func(it trash.Item) { q.settleTrashed(t, it) })
 		q.closeEmptyBin()

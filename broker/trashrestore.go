@@ -6,7 +6,6 @@ import (
 
 	"github.com/firemq/firemq/broker/internal/access"
 	"github.com/firemq/firemq/broker/internal/browse"
-	"github.com/firemq/firemq/broker/internal/inventory"
 	"github.com/firemq/firemq/broker/internal/trash"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/policy"
@@ -261,8 +260,13 @@ func (q *Queue) stillTrashed(batch []picked) []picked {
 
 // endPreview is transfer.endPreview for a restore, whose source loses nothing.
 func (r *trashReader) endPreview(x *transfer, review *Review) *Error {
-	x.forecast.Of(forecastSource{x.queue(x.To).q}).Note("It receives %s from the trash.", inventory.Messages(x.result.Done))
 	r.b.newOutlook(x.forecast, r.vhost, new(routeChange)).addTo(review)
-	review.addForecast(x.forecast)
+	isSource := true // the forecast reports that first
+	x.forecast.Report(func(e Effect) {
+		if !isSource {
+			review.Add(e)
+		}
+		isSource = false
+	})
 	return review.Approve()
 }

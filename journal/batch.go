@@ -1,6 +1,9 @@
 package journal
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // Batch is a group of messages and settlements that hold together: after a crash all of them are
 // there or none. It is filled without a lock, appended once, and belongs to one goroutine. The zero
@@ -27,6 +30,9 @@ func (b *Batch) Parts() int { return b.parts }
 
 // MessageSize is what a message of n payload bytes adds to Len.
 func MessageSize(targets, n int) int64 { return padded(int64(recordHead + targets*targetBytes + n)) }
+
+// Grow makes room for parts of n more bytes.
+func (b *Batch) Grow(n int64) { b.buf = slices.Grow(b.buf, int(n)) }
 
 // Publish adds a message, as Journal.Publish does, and gives its number for Position.
 func (b *Batch) Publish(targets []Target, weight int64, head, body []byte) (number int) {

@@ -19,7 +19,8 @@ type TrashOptions struct {
 	// Bytes limits its disk space. If it is 0, Percent is the limit as a share of the disk; 0: 10.
 	Bytes   int64
 	Percent int
-	// QueueBytes limits a queue's rejected, expired and overflowing messages, each; 0: 64 MiB.
+	// QueueBytes limits a queue's rejected messages, and its expired ones. Those that a length
+	// limit drops get a quarter. 0: 64 MiB.
 	QueueBytes int64
 }
 
@@ -36,7 +37,7 @@ var trashSettings = []Setting{
 	},
 	{
 		Flag: "trash-queue-size", Section: "trash", Key: "queue_size", Default: "64MiB", Arg: "size", kind: size,
-		Help:  "maximum disk space of one queue's rejected, expired and overflowing messages in the trash, for each of these reasons",
+		Help:  "maximum disk space of one queue's rejected messages in the trash, and of its expired ones; drops at a length limit get a quarter",
 		apply: field(func(c *Config) *int64 { return &c.Options.Trash.QueueBytes }, parseTrashBytes),
 	},
 }

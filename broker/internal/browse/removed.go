@@ -1,6 +1,10 @@
 package browse
 
-import "github.com/firemq/firemq/broker/queue"
+import (
+	"slices"
+
+	"github.com/firemq/firemq/broker/queue"
+)
 
 // Removed lists messages in the trash, in place of the ready messages of the Source. They can come
 // from several queues that have had the same name. In their places, Seq is the queue's id and Key is
@@ -15,6 +19,7 @@ type Removed interface {
 
 func (b *Browser) nextRemoved(from Cursor, list []Browsed) (_ []Browsed, more bool) {
 	id, entries := b.Removed.After(from.place)
+	list = slices.Grow(list, len(entries))
 	for i := range entries {
 		list = append(list, describe(&entries[i], StageReady, queue.Place{Seq: id, Key: entries[i].Seq}))
 	}

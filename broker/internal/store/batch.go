@@ -157,6 +157,11 @@ func (s *Store) Append(b *Batch) (last Position) {
 func (s *Store) appendAtomic(b *Batch, hasKeys bool) (Position, []settledRange) {
 	publishes, settled := b.publishes, b.settled
 	var record journal.Batch
+	size := int64(len(settled)) * journal.MessageSize(1, 0) // a settled range is as long as a target
+	for _, p := range publishes {
+		size += RecordSize(p.msg, len(p.targets))
+	}
+	record.Grow(size)
 	var head [maxHeadSize]byte
 	for _, p := range publishes {
 		record.Publish(p.targets, weight(uint32(len(p.msg.Body()))), encodeHead(&head, p.msg), p.msg.Bytes())

@@ -84,6 +84,29 @@ func (b *Bin) Add(l *Label, it Item, window uint32) (_ *Label, created bool) {
 	return &g.Label, created
 }
 
+// Continue is a faster Add for a message with the label and the time of the previous one. It returns
+// nil if Add is needed. b may be nil.
+func (b *Bin) Continue(l *Label, it Item) *Label {
+	if b == nil {
+		return nil
+	}
+	g := b.recent
+	if g == nil || it.At != g.last || !g.has(l) || !g.items.hasRoom() {
+		return nil
+	}
+	g.items.tail = append(g.items.tail, it)
+	g.messages++
+	g.bytes += int64(it.Size)
+	bytes := DiskBytes(1, int64(it.Size))
+	g.counted.Messages++
+	g.counted.Bytes += bytes
+	b.account.Add(Usage{Messages: 1, Bytes: bytes})
+	if g.bounded() {
+		b.routine[g.Reason] += bytes
+	}
+	return &g.Label
+}
+
 func (b *Bin) groupFor(l *Label, at, window uint32) *group {
 	if b.recent != nil && b.recent.accepts(l, at, window) {
 		return b.recent
@@ -101,12 +124,16 @@ func (b *Bin) groupFor(l *Label, at, window uint32) *group {
 }
 
 func (g *group) accepts(l *Label, at, window uint32) bool {
+	// The turns of two goroutines can have slightly different times, and the clock can step back.
+	near := max(g.last, at)-min(g.first, at) < window
+	return g.has(l) && (near || l.ID != 0)
+}
+
+func (g *group) has(l *Label) bool {
 	if l.ID != 0 {
 		return l.ID == g.ID
 	}
-	// The turns of two goroutines can have slightly different times, and the clock can step back.
-	near := max(g.last, at)-min(g.first, at) < window
-	return near && l.Reason == g.Reason && l.Rank == g.Rank && l.NoDestination == g.NoDestination && l.By == g.By
+	return l.Reason == g.Reason && l.Rank == g.Rank && l.NoDestination == g.NoDestination && l.By == g.By
 }
 
 func (b *Bin) newGroup(l Label, at uint32) *group {
@@ -137,6 +164,11 @@ func (b *Bin) Entries(visit func(Entry, Usage)) {
 
 // Trim enforces the bound of one queue and reason. It passes each evicted message to free.
 func (b *Bin) Trim(reason Reason, limit int64, free func(Item)) {
+	if reason == MaxLength {
+		// A full queue drops as fast as it is filled, and a cluster writes a segment a second time
+		// if it outlasts 64 MiB of traffic.
+		limit /= 4
+	}
 	for b.routine[reason] > limit {
 		oldest := slices.IndexFunc(b.groups, func(g *group) bool { return g.bounded() && g.Reason == reason })
 		b.Evict(b.groups[oldest].ID, excess(b.routine[reason], limit), QueueBound, free)
@@ -183,10 +215,13 @@ func (b *Bin) remove(g *group, next selector, take func(Item) bool) (n int) {
 // Remove calls take for the messages with these ascending sequence numbers, and removes those for
 // which it returns true. b may be nil.
 func (b *Bin) Remove(seqs []uint64, why Cause, take func(Item) bool) {
-	if b == nil {
+	if b == nil || len(seqs) == 0 {
 		return
 	}
 	next := listed(len(seqs), func(i int) uint64 { return seqs[i] })
+	if first, last := seqs[0], seqs[len(seqs)-1]; last-first+1 == uint64(len(seqs)) {
+		next = between(first, last)
+	}
 	for i := len(b.groups) - 1; i >= 0; i-- { // a group can go
 		b.account.Count(why, b.remove(b.groups[i], next, take))
 	}

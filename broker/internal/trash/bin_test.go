@@ -68,7 +68,11 @@ func (m *binModel) add() {
 			m.now += 7
 		}
 		it := Item{Seq: m.next + uint64(i), Pos: 1 + m.rand.Uint64N(1<<40), Size: m.rand.Uint32N(100), At: m.now}
-		label, _ := m.bin.Add(&labels[m.rand.IntN(len(labels))], it, 60)
+		l := &labels[m.rand.IntN(len(labels))]
+		label := m.bin.Continue(l, it)
+		if label == nil {
+			label, _ = m.bin.Add(l, it, 60)
+		}
 		m.want[it.Seq] = Found{it, label}
 	}
 	m.next += uint64(len(order))

@@ -101,11 +101,24 @@ func (s *itemSet) add(it Item) {
 	}
 }
 
+// hasRoom reports whether add would only append to the tail, without changing the memory.
+func (s *itemSet) hasRoom() bool { return len(s.tail) < min(cap(s.tail), blockItems-1) }
+
+// sortItems is several times faster than slices.SortFunc for items that are in order, as most are.
+func sortItems(items []Item) {
+	for i := 1; i < len(items); i++ {
+		if items[i].Seq < items[i-1].Seq {
+			slices.SortFunc(items, bySeq)
+			return
+		}
+	}
+}
+
 func (s *itemSet) packTail() {
 	if len(s.tail) == 0 {
 		return
 	}
-	slices.SortFunc(s.tail, bySeq)
+	sortItems(s.tail)
 	b := newBlock(s.tail)
 	s.tail = s.tail[:0]
 	s.packed += b.memory()
@@ -255,7 +268,7 @@ func editItems(items []Item, next selector, f editor) (_ []Item, changed bool) {
 func (s *itemSet) blocks() []block {
 	all := slices.Concat(s.runs...)
 	if len(s.tail) > 0 {
-		slices.SortFunc(s.tail, bySeq)
+		sortItems(s.tail)
 		all = append(all, newBlock(s.tail))
 	}
 	return all

@@ -34,8 +34,16 @@ type MarkWriter struct {
 
 // Add adds a mark for the queue with the given id. The label must not change until Flush.
 func (w *MarkWriter) Add(queue uint64, m Mark) {
-	switch p := &w.pending; {
-	case p.Label != m.Label || w.queue != queue:
+	p := &w.pending
+	if p.Last+1 == m.First && p.At == m.At && p.Label == m.Label && w.queue == queue {
+		p.Last = m.Last
+		return
+	}
+	w.begin(queue, m)
+}
+
+func (w *MarkWriter) begin(queue uint64, m Mark) {
+	if w.pending.Label != m.Label || w.queue != queue {
 		w.endItem()
 		flags := uint64(m.Rank) << 1
 		if m.NoDestination {
@@ -44,10 +52,7 @@ func (w *MarkWriter) Add(queue uint64, m Mark) {
 		w.items = uvarint.Append(w.items, StateItem, queue, m.ID, uint64(m.Reason), flags, uint64(len(m.By)))
 		w.items = append(w.items, m.By...)
 		w.queue = queue
-	case p.Last+1 == m.First && p.At == m.At:
-		p.Last = m.Last
-		return
-	default:
+	} else {
 		w.writePending()
 	}
 	w.pending = m
