@@ -48,7 +48,8 @@ func (r *Review) AddClosing(b *Broker, conns []ConnRef, allowDrops *bool) (guard
 	for _, vhost := range slices.Sorted(maps.Keys(deleted)) {
 		r.addStranded(b, vhost, routeChange{queues: deleted[vhost]})
 	}
-	b.trash.predictUndo(r) // while the temporary queues exist
+	effects, _ := r.Effects()
+	b.trash.predictUndo(r, effects) // while the temporary queues exist
 	if *cmp.Or(allowDrops, new(!b.guardsClients())) {
 		return 0
 	}

@@ -35,6 +35,33 @@ func (c *Conn) deleter() deleter {
 // planKeep returns the step that precedes the deletion of an object with these queues, or none if the
 // trash does not keep it. It fills the review's undo. The topology lock is held, and no queue's.
 func (tr *Trash) planKeep(by deleter, o Object, queues ...*Queue) []*change {
+	steps := tr.planKept(by, o, queues)
+	if by.review != nil {
+		tr.addErased(by.review, o, queues, steps)
+	}
+	return steps
+}
+
+// addErased adds the earlier entries that end with the queues that a plan does not keep.
+func (tr *Trash) addErased(r *Review, o Object, queues []*Queue, plan []*change) {
+	var ending keptObject
+	for _, q := range queues {
+		if !q.IsStream() && (plan == nil || !q.usesTrash()) {
+			ending.queues = append(ending.queues, q)
+		}
+	}
+	if t := &tr.b.topo; plan == nil && o.Kind == inventory.VHost {
+		for _, inner := range t.deleted.List(func(d *deleted.Object) bool { return d.VHost == o.VHost && !d.Sealed() }) {
+			ending.queues = append(ending.queues, t.keptQueues(inner.ID)...)
+		}
+	}
+	streamed, _ := ending.streamed()
+	if n := streamed + ending.binned(0).Messages; n > 0 {
+		r.Add(erasure(o, n))
+	}
+}
+
+func (tr *Trash) planKept(by deleter, o Object, queues []*Queue) []*change {
 	r, limits := by.review, tr.limits()
 	isVHost := o.Kind == inventory.VHost
 	if obstacle := tr.obstacle(r); obstacle != "" {

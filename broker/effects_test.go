@@ -70,7 +70,7 @@ func keyEffects() []keyEffect {
 			n.elapse(1000)
 			return n.takeAll("late")
 		}, "a"},
-		{table.Field{Name: "trash", Value: table.BoolValue(false)}, nil, func(n *testNode) string {
+		{noTrash, nil, func(n *testNode) string {
 			deadLetters(n)
 			return fmt.Sprint(n.trashedBodies(TrashFilter{Name: "q"}))
 		}, "[]"},

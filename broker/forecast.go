@@ -59,6 +59,6 @@ func (q forecastSource) PreviewRetention(s *effective) (lost int, startsCompacti
 
 // addForecast ends a forecast, and adds its effects.
 func (r *Review) addForecast(f *forecast.Forecast) {
-	r.Predicted = true
+	r.Predicted, r.forecast = true, f
 	f.Report(r.Add)
 }

@@ -34,9 +34,7 @@ func (m *lossModel) checkRestore() {
 		m.restoreMessages(TrashFilter{Name: name}, Transfer{To: "restored"})
 	}
 	m.crash()
-	m.passTimers()                                                        // a message keeps its due time
-	for _, body := range m.trashedBodies(TrashFilter{Name: "restored"}) { // and its own TTL
-		m.put("restored", body)
-	}
-	m.requireUnprocessed(strings.Fields(strings.ReplaceAll(m.takeAll("restored"), "*", "")))
+	m.passTimers() // a message keeps its due time, and its own TTL can remove it again
+	taken := strings.Fields(strings.ReplaceAll(m.takeAll("restored"), "*", ""))
+	m.requireUnprocessed(append(taken, m.trashedBodies(TrashFilter{Name: "restored"})...))
 }

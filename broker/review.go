@@ -3,6 +3,7 @@ package broker
 import (
 	"slices"
 
+	"github.com/firemq/firemq/broker/internal/forecast"
 	"github.com/firemq/firemq/broker/internal/inventory"
 )
 
@@ -21,8 +22,9 @@ type Review struct {
 	// Predicted means that the loss happens after the action, and can differ from the report.
 	Predicted bool
 
-	update *PolicyUpdate // the action, if it changes policies
-	undo   TrashUndo     // see Trash.Undo
+	update   *PolicyUpdate      // the action, if it changes policies
+	undo     TrashUndo          // see Trash.Undo
+	forecast *forecast.Forecast // has the settings after the action; may be nil
 }
 
 // Attach subjects the next purge, deletion or transfer of a connection to the review.

@@ -119,7 +119,7 @@ func TestTrashIsBypassed(t *testing.T) {
 	for limit, prepare := range map[string]func(*testNode, *Review){
 		"permanent": func(_ *testNode, r *Review) { r.Permanent = true },
 		"policy": func(n *testNode, _ *Review) {
-			n.policyFor("q", table.Field{Name: "trash", Value: table.BoolValue(false)})
+			n.policyFor("q", noTrash)
 		},
 		"disk space": func(n *testNode, _ *Review) { n.b.SetAlarm(false, true) },
 		"is off":     func(n *testNode, _ *Review) { n.trash.Enabled = nil; n.restart() },
@@ -242,6 +242,8 @@ func TestKeepAcknowledged(t *testing.T) {
 		n.expect("q", "")
 		n.restoreMessages(TrashFilter{Name: "q", Reason: trash.Acknowledged, Since: start + 1000, Until: start + 2000}, Transfer{})
 		n.expect("q", "b c")
+		n.ok(n.b.DeletePolicy("/", "q", false)) // which neither ends nor extends their time
+		restart()
 		n.elapse(59_000)
 		n.b.trash.enforce()
 		n.expectEntries("q acknowledged 4")

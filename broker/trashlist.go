@@ -25,7 +25,7 @@ func (tr *Trash) list(c *Conn, f TrashFilter, sources []*Queue) (entries []Trash
 	for _, q := range sources {
 		q.mu.Lock()
 		q.trash.bin.Entries(func(e trash.Entry, _ trash.Usage) {
-			e.Object, e.KeptUntil = q.object(), e.Last+q.keepFor(e.Reason)
+			e.Object, e.KeptUntil = q.object(), e.Last+q.keepFor(&e.Label)
 			e.SourceDeleted, e.VHostDeleted = q.deleted, q.trash.vhostDeleted
 			if f.Matches(&e) {
 				entries = append(entries, e)
@@ -111,7 +111,7 @@ func (tr *Trash) Empty(c *Conn, f TrashFilter) (messages int, e *Error) {
 	for i, q := range sources {
 		counts[i] = q.countTrashed(&f)
 		if counts[i] > 0 {
-			effects = append(effects, Effect{Object: q.object(), Lost: Inventory{inventory.Stored: counts[i]}, Notes: []string{"They are erased from its trash."}})
+			effects = append(effects, erasure(q.object(), counts[i]))
 		}
 	}
 	if c.review != nil {
@@ -134,6 +134,10 @@ func (tr *Trash) Empty(c *Conn, f TrashFilter) (messages int, e *Error) {
 		return messages, refuse(InternalError, "cannot empty the trash: the journal failed")
 	}
 	return messages, nil
+}
+
+func erasure(o Object, messages int) Effect {
+	return Effect{Object: o, Lost: Inventory{inventory.Stored: messages}, Notes: []string{"They are erased from its trash."}}
 }
 
 // countTrashed returns the number of messages that a filter selects. No lock is held.

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/firemq/firemq/broker/internal/trash"
@@ -62,6 +63,9 @@ func (q *Queue) labelOf(e *queue.Entry, why Removal) trash.Label {
 		return trash.Label{}
 	}
 	l := trash.Label{Reason: trashRules[why].reason, Rank: trashRules[why].rank}
+	if why == RemovedAcknowledged {
+		l.Keep = q.settings.Load().KeepAcknowledged
+	}
 	if l.Rank == trash.Routine && e.Seq < q.trash.protected {
 		l.Rank = trash.Incidental
 	}
@@ -138,7 +142,7 @@ func (q *Queue) addToBin(l *trash.Label, it trash.Item) *trash.Label {
 	// An entry expires as a whole, so it covers only a small part of the time.
 	const maxWindow, windowsPerKeep = 600, 10
 	q.openBin()
-	keep := q.keepFor(l.Reason)
+	keep := q.keepFor(l)
 	entry, created := q.trash.bin.Add(l, it, uint32(min(keep/(1000*windowsPerKeep)+1, maxWindow)))
 	if created {
 		q.b.trash.expectExpiry(int64(it.At)*1000 + keep)
@@ -146,13 +150,13 @@ func (q *Queue) addToBin(l *trash.Label, it trash.Item) *trash.Label {
 	return entry
 }
 
-// keepFor returns how long the trash keeps the queue's messages, in ms. Acknowledged messages outlast
-// the removal of their policy, which can be a mistake too.
-func (q *Queue) keepFor(reason trash.Reason) int64 {
-	if reason == trash.Acknowledged && q.keepsAcks {
+// keepFor returns how long the trash keeps an entry, in ms. A new keep-acknowledged also applies to
+// earlier messages, which gives an operator time to repair a consumer.
+func (q *Queue) keepFor(l *trash.Label) int64 {
+	if l.Reason == trash.Acknowledged && q.keepsAcks {
 		return q.settings.Load().KeepAcknowledged
 	}
-	return q.b.trash.keep()
+	return cmp.Or(l.Keep, q.b.trash.keep())
 }
 
 func (q *Queue) openBin() {

@@ -150,6 +150,12 @@ func (tr *Trash) Restore(c *Conn, f TrashFilter, a *Transfer) (TrashRestored, *E
 	if e == nil && !result.More {
 		tr.releaseObjects(c, f)
 	}
+	if result.Scanned == 0 && f.Reason == 0 && f.ID == 0 && !browse.Continues(a.From) {
+		f.Reason = trash.Acknowledged
+		if len(tr.List(c, f)) > 0 {
+			result.note("Acknowledged messages return only with --reason acknowledged or --id.")
+		}
+	}
 	return result, e
 }
 
@@ -160,7 +166,10 @@ func (r *trashReader) origin(x *transfer) *target {
 		to := x.queue(r.name)
 		if n := len(r.queues); dryRun && n > 0 && to.err != nil && to.err.Kind == NotFound {
 			// The restore would declare the queue as it was.
-			return &target{q: r.b.privateQueue(roleQueue, r.vhost, r.name, r.queues[n-1].settings.Load().Settings)}
+			old := r.queues[n-1]
+			q := r.b.privateQueue(roleQueue, r.vhost, r.name, old.settings.Load().Settings)
+			q.durable, q.autoDelete = true, old.autoDelete
+			return &target{q: q}
 		}
 		return to
 	}

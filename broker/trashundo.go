@@ -23,7 +23,7 @@ func (r *Review) noteUndo(q *Queue, id uint64) {
 	case q.isMQTTSession():
 		u.Limit("The trash does not keep the queues of MQTT sessions, or their messages.")
 	case !q.usesTrash():
-		u.Limit("A policy sets trash to false.")
+		u.Limit(offByPolicy)
 	default:
 		r.noteKept(q, id)
 	}
@@ -32,6 +32,8 @@ func (r *Review) noteUndo(q *Queue, id uint64) {
 // obstacle returns why the trash keeps nothing of an action, or "".
 func (tr *Trash) obstacle(r *Review) string {
 	switch {
+	case !tr.enabled() && tr.opt.Enabled != nil:
+		return "The trash is not on yet. In a cluster, it waits until all nodes are upgraded and running."
 	case !tr.enabled():
 		return "The trash is off; --trash-keep turns it on."
 	case r.permanent():
@@ -53,7 +55,7 @@ func (r *Review) allowUndo(id uint64) {
 		return
 	}
 	r.undo.Possible = true
-	if !r.DryRun {
+	if !r.DryRun && id != 0 {
 		r.undo.ID = id
 	}
 }
@@ -73,6 +75,7 @@ func (r *Review) noteKept(q *Queue, id uint64) {
 }
 
 const (
+	offByPolicy      = "A policy sets trash to false."
 	transientNotKept = "The trash does not keep transient messages."
 	onlyOwnQueues    = "The trash keeps only the messages of this broker's durable queues."
 )
@@ -94,12 +97,16 @@ func (r *Review) noteMessageUndo(q *Queue, id uint64) {
 // returns nil if the action removes nothing.
 func (tr *Trash) Undo(r *Review) *TrashUndo {
 	noted := func() bool { return r.undo.Possible || len(r.undo.Limits) > 0 }
-	if !noted() {
-		tr.predictUndo(r)
-	}
 	effects, _ := r.Effects()
-	if slices.ContainsFunc(effects, func(e Effect) bool { return e.Kind == inventory.FederationLink || e.Kind == inventory.Shovel }) {
-		r.undo.Limit(onlyOwnQueues)
+	switch {
+	case !noted():
+		tr.predictUndo(r, effects)
+	case tr.obstacle(r) == "" && slices.ContainsFunc(effects, func(e Effect) bool { return e.Deleted }):
+		// A deletion has noted only its own contents.
+		own := func(e Effect) bool {
+			return e.Deleted || e.Kind == inventory.MQTTTopics || e.Lost[inventory.Stored] > 0
+		}
+		tr.predictUndo(r, slices.DeleteFunc(slices.Clone(effects), own))
 	}
 	if !noted() {
 		return nil
@@ -109,8 +116,7 @@ func (tr *Trash) Undo(r *Review) *TrashUndo {
 }
 
 // predictUndo serves the actions whose messages leave their queues afterwards.
-func (tr *Trash) predictUndo(r *Review) {
-	effects, _ := r.Effects()
+func (tr *Trash) predictUndo(r *Review, effects []Effect) {
 	for _, e := range effects {
 		name := e.Name
 		if e.Kind == inventory.Exchange {
@@ -123,11 +129,13 @@ func (tr *Trash) predictUndo(r *Review) {
 			r.undo.Limit("The trash does not keep exchanges or their bindings.")
 		}
 		switch {
-		case e.Lost.Total()+e.AtRisk == 0:
+		case e.Lost.Total()+e.AtRisk == 0 && !e.Uncounted:
 		case r.Permanent:
 			r.undo.Limit("The removal is permanent.")
 		case q == nil || q.object().Kind != e.Kind:
 			r.undo.Limit(onlyOwnQueues)
+		case r.forecast != nil && r.forecast.SettingsOf(forecastSource{q}).NoTrash:
+			r.undo.Limit(offByPolicy)
 		default:
 			q.mu.Lock()
 			r.noteMessageUndo(q, 0)

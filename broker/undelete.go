@@ -55,8 +55,14 @@ func (tr *Trash) restoreObjects(c *Conn, f TrashFilter, a *Transfer, r *TrashRes
 		return false, nil
 	}
 	name, isQueue := cmp.Or(a.To, o.Name), o.Kind == inventory.Queue
-	if e := c.mayReadTrash(o.queues...); e != nil || isQueue && name != o.Name {
+	if e := c.mayReadTrash(o.queues...); e != nil {
 		return false, e
+	}
+	if n := o.queues[0].Contents().Messages[inventory.Unacked]; isQueue && n > 0 {
+		r.note("Consumers still hold %s of the deleted queue. Restore it again after they have returned them or disconnected.", inventory.Messages(n))
+	}
+	if isQueue && name != o.Name {
+		return false, nil
 	}
 	tr.b.topo.RLock()
 	plan := o.Plan(presentVHost{topicQueues{c.vhost}}, name)
@@ -65,6 +71,7 @@ func (tr *Trash) restoreObjects(c *Conn, f TrashFilter, a *Transfer, r *TrashRes
 	case plan.Taken != "" && isQueue:
 		if o.Matches(&f) {
 			r.note("Queue '%s' exists, and keeps its present arguments and bindings.", name)
+			tr.noteMissingBindings(o, r)
 		}
 		return false, nil
 	case plan.Taken != "":
@@ -98,6 +105,14 @@ func (tr *Trash) restoreObjects(c *Conn, f TrashFilter, a *Transfer, r *TrashRes
 		return done, e
 	}
 	return done, tr.syncTopology()
+}
+
+func (tr *Trash) noteMissingBindings(o *keptObject, r *TrashRestored) {
+	for _, b := range o.Defs.Bindings {
+		if !tr.b.routes.Has(b) {
+			r.note("The deleted queue was also bound to '%s' with the key '%s'.", b.Source, b.Key)
+		}
+	}
 }
 
 func (r *Review) isDryRun() bool { return r != nil && r.DryRun }

@@ -113,6 +113,17 @@ func TestUndoOfSideEffects(t *testing.T) {
 	check(c.undoOf("POST", "/queues/%2F/other/messages/move", object{"all": true, "to": "q", "allow_drops": true}))
 }
 
+func TestUndoOfADeletionCoversTheQueuesThatFeedIt(t *testing.T) {
+	c := startOn(t, t.TempDir())
+	c.store("work", 0)
+	args := object{"x-message-ttl": 3600_000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "work"}
+	c.want(201, "PUT", "/queues/%2F/wait", object{"durable": true, "arguments": args})
+	c.publishWith("amq.default", "wait", object{"delivery_mode": 2})
+	if u := c.undoOf("DELETE", "/queues/%2F/work?max-lost=1", nil); len(u.Steps) != 2 || u.Steps[0].ID == 0 || u.Steps[1].Source != "wait" {
+		t.Errorf("%+v, want a step for each queue", u)
+	}
+}
+
 func TestUndoHeaderIsBounded(t *testing.T) {
 	c := startOn(t, t.TempDir())
 	for i := range 5 {

@@ -82,12 +82,14 @@ func (r *request) offerUndo(before trashMark) {
 	case !u.Possible:
 	case id != 0:
 		u.Steps = []api.UndoStep{inPath}
+		r.addPredictedSteps(u, before, func(e broker.Effect) bool { return !e.Deleted && e.Name != inPath.Source })
 	case r.op.ID == ops.DeleteMessages.ID:
 		inPath.Reason = "purged"
 		inPath.Since, inPath.Until = secondOf(before.at), secondOf(time.Now())
 		u.Steps = []api.UndoStep{inPath}
 	default:
-		r.addPredictedSteps(u, before)
+		r.addPredictedSteps(u, before, func(broker.Effect) bool { return true })
+		u.Limits = append(u.Limits, onlyMessagesReturn)
 	}
 	if u != nil {
 		r.Response.Header.SetBytesV(api.UndoHeader, encodeUndo(u))
@@ -97,15 +99,14 @@ func (r *request) offerUndo(before trashMark) {
 const onlyMessagesReturn = "A restore returns only the messages. First correct the cause of their loss."
 
 // addPredictedSteps sets no end, because these messages can leave long after the action.
-func (r *request) addPredictedSteps(u *api.Undo, before trashMark) {
+func (r *request) addPredictedSteps(u *api.Undo, before trashMark, selects func(broker.Effect) bool) {
 	effects, _ := r.review.Effects()
 	for _, e := range effects {
 		held := e.Kind == "exchange"
-		if e.Lost.Total()+e.AtRisk > 0 && (held || e.Kind == "queue") {
+		if e.Lost.Total()+e.AtRisk > 0 && (held || e.Kind == "queue") && selects(e) {
 			u.Steps = append(u.Steps, api.UndoStep{VHost: e.VHost, Source: e.Name, Held: held, Since: secondOf(before.at)})
 		}
 	}
-	u.Limits = append(u.Limits, onlyMessagesReturn)
 }
 
 // observedUndo finds the messages that an action has pushed into the trash. It needs no forecast, which

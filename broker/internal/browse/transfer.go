@@ -86,6 +86,9 @@ func (b *Browser) Select(req *Transfer, result *Transferred, x Executor) *base.E
 // restrict limits later scans to the selection of req, which it returns.
 func (b *Browser) restrict(req *Transfer) (Selection, *base.Error) {
 	selection := cmp.Or(req.From.selection, req.Selection, b.selectAll())
+	if selection.run != b.Numbering.run && b.Removed != nil {
+		return selection, base.Errorf(base.PreconditionFailed, "a restart or failover has interrupted the restore; start it again for the remaining messages")
+	}
 	if selection.run != b.Numbering.run {
 		return selection, base.Errorf(base.PreconditionFailed,
 			"the selection is from another queue, or from before a restart or failover; select the messages again")

@@ -133,7 +133,7 @@ func (g *group) has(l *Label) bool {
 	if l.ID != 0 {
 		return l.ID == g.ID
 	}
-	return l.Reason == g.Reason && l.Rank == g.Rank && l.NoDestination == g.NoDestination && l.By == g.By
+	return l.Reason == g.Reason && l.Rank == g.Rank && l.NoDestination == g.NoDestination && l.By == g.By && l.Keep == g.Keep
 }
 
 func (b *Bin) newGroup(l Label, at uint32) *group {

@@ -17,7 +17,7 @@ type Mark struct {
 
 // StateItem is the type of the journal's state item for marks. Its fields are uvarints:
 //
-//	queue id, label ID, reason, rank*2 + NoDestination, length of By, and then the bytes of By
+//	queue id, label ID, reason, rank*2 + NoDestination, Keep, length of By, and then the bytes of By
 //	for each mark: its number of messages, First minus the previous Last, At minus the previous At
 //	0
 //
@@ -49,7 +49,7 @@ func (w *MarkWriter) begin(queue uint64, m Mark) {
 		if m.NoDestination {
 			flags |= 1
 		}
-		w.items = uvarint.Append(w.items, StateItem, queue, m.ID, uint64(m.Reason), flags, uint64(len(m.By)))
+		w.items = uvarint.Append(w.items, StateItem, queue, m.ID, uint64(m.Reason), flags, uint64(m.Keep), uint64(len(m.By)))
 		w.items = append(w.items, m.By...)
 		w.queue = queue
 	} else {
@@ -97,12 +97,12 @@ type Marks struct {
 
 // Read decodes the rest of a state item after its queue id, and also passes each mark to visit.
 func (ms *Marks) Read(in *uvarint.Reader, visit func(Mark)) {
-	id, reason, flags, length := in.Next(), in.Next(), in.Next(), in.Next()
+	id, reason, flags, keep, length := in.Next(), in.Next(), in.Next(), in.Next(), in.Next()
 	if id == 0 || reason == 0 || reason >= uint64(reasons) || flags>>1 >= uint64(ranks) || length > uint64(len(in.Rest)) {
 		in.Malformed = true
 		return
 	}
-	m := Mark{Label: ms.intern(Label{id, Reason(reason), Rank(flags >> 1), flags&1 == 1, string(in.Rest[:length])})}
+	m := Mark{Label: ms.intern(Label{id, Reason(reason), Rank(flags >> 1), flags&1 == 1, string(in.Rest[:length]), int64(keep)})}
 	in.Rest = in.Rest[length:]
 	difference := func() uint64 {
 		n := in.Next()

@@ -72,6 +72,7 @@ type Label struct {
 	Rank          Rank
 	NoDestination bool   // the queue has a dead-letter exchange, but no queue accepted the message
 	By            string // the user; "" if the removal was automatic
+	Keep          int64  // ms; of acknowledged messages, once their policy is gone; otherwise 0
 }
 
 // PushedOut reports whether a length limit or a TTL has dropped the messages, but not as a routine.
