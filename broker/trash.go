@@ -174,7 +174,9 @@ func (tr *Trash) sample() trash.Limits {
 		margin = min(margin, b.diskMargin())
 	}
 	limits.Room = max(margin-b.store.Unwritten()-trashHeadroom, 0)
-	if b.disk.Blocks() { // a write can be larger than the headroom
+	// A message or a transaction can exceed the headroom. With more room, only a huge fanout waits,
+	// and one client must not empty the trash with that.
+	if b.disk.Blocks() && limits.Room < 2*store.MaxAtomicBytes {
 		limits.Room = 0
 	}
 	tr.bounds.Store(limits)
