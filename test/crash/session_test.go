@@ -120,8 +120,7 @@ func (s *session) roll() {
 func (s *session) freeDeclarations() {
 	s.t.Helper()
 	s.roll()
-	_, err := s.ch.QueuePurge("bulk", false)
-	must.Succeed(s.t, err)
+	s.api(204, "DELETE", "/queues/%2F/bulk/contents?permanent=true", "")
 	must.Eventually(s.t, "segments to be freed", func() bool {
 		return len(segments(s.data)) == 1 && !strings.HasSuffix(segments(s.data)[0], "2.seg")
 	})
