@@ -132,6 +132,7 @@ func TestRemovalPassesHungColdReads(t *testing.T) {
 		t.Error("the channel was closed without basic.cancel")
 	}
 	awaitWaitingReaders(t, b, 0)
+	b.API.Call(t, "POST", "/api/trash/%2F/empty", `{"all": true}`)
 	must.Eventually(t, "no segment is offloaded", func() bool { return status(t, b).Offload.Segments == 0 })
 	wantNoTimeout(t, b)
 }
