@@ -239,10 +239,12 @@ func (s *sweep) step(t *turn) {
 		left := batch[:0]
 		backlog.Take(sweepBatch, &left)
 		q.mu.Lock()
-		for i := range left {
-			// Those whose record is not appended yet are let go after it was committed (see Queue.await).
-			q.removeAs(t, &left[i], s.why, &s.label)
-		}
+		q.trash.bin.Batch(func() {
+			for i := range left {
+				// Those whose record is not appended yet are let go after it was committed (see Queue.await).
+				q.removeAs(t, &left[i], s.why, &s.label)
+			}
+		})
 		if backlog.Len() == 0 && s.label.Reason != notKept {
 			q.trash.sweeps--
 			q.closeEmptyBin()

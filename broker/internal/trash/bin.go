@@ -10,10 +10,11 @@ import (
 
 // Bin is the trash of one queue. The queue's lock guards it.
 type Bin struct {
-	account *Account
-	groups  []*group       // in ascending ID; none is empty
-	recent  *group         // of the last Add; may be nil
-	routine [reasons]int64 // the disk space that counts toward the queue's bound
+	account  *Account
+	groups   []*group       // in ascending ID; none is empty
+	recent   *group         // of the last Add; may be nil
+	routine  [reasons]int64 // the disk space that counts toward the queue's bound
+	batching bool           // see Batch
 }
 
 // group is an entry with its messages. Its Label is immutable.
@@ -97,6 +98,9 @@ func (b *Bin) Continue(l *Label, it Item) *Label {
 	g.items.tail = append(g.items.tail, it)
 	g.messages++
 	g.bytes += int64(it.Size)
+	if b.batching {
+		return &g.Label
+	}
 	bytes := DiskBytes(1, int64(it.Size))
 	g.counted.Messages++
 	g.counted.Bytes += bytes
@@ -105,6 +109,21 @@ func (b *Bin) Continue(l *Label, it Item) *Label {
 		b.routine[g.Reason] += bytes
 	}
 	return &g.Label
+}
+
+// Batch calls add, which adds messages to only one entry, and updates the shared account once for all
+// of them. b may be nil.
+func (b *Bin) Batch(add func()) {
+	if b == nil {
+		add()
+		return
+	}
+	b.batching = true
+	add()
+	b.batching = false
+	if b.recent != nil {
+		b.recount(b.recent)
+	}
 }
 
 func (b *Bin) groupFor(l *Label, at, window uint32) *group {
