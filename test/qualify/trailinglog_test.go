@@ -49,9 +49,10 @@ func damageTrailingLog(c *campaign, n *node) func() {
 	return func() {
 		n.start()
 		c.firemq("cluster", "recover", "--data", c.restored.Options.Data)
-		// The copy needs the offloaded segments. A point that it does not know makes it a guest.
+		// The copy needs the offloaded segments. A point that it does not know makes it a guest,
+		// but only with lenient ownership. It would otherwise contest the cluster's prefix.
 		c.syncBucket()
-		c.restored.Options.Env = n.Options.Env
+		c.restored.Options.Env = append([]string{"FIREMQ_BUCKET_OWNERSHIP=lenient"}, n.Options.Env...)
 		c.restored.start()
 		c.restored.Options.Env = nil
 		c.checkBodies(c.restored, sparseQueue, sparseMessages)
@@ -108,7 +109,7 @@ func (c *campaign) compactDuringBurst(n *node) {
 	burstUntil("the state trails the log", trails)
 	remaining := brokertest.ReadRaftState(c, n.Options.Data).Segments
 	watch.Segments = slices.DeleteFunc(watch.Segments[:len(watch.Segments)-1], func(name string) bool { return !slices.Contains(remaining, name) })
-	leader.call("DELETE", "/api/queues/%2F/"+purgedQueue+"/contents", nil)
+	leader.call("DELETE", "/api/queues/%2F/"+purgedQueue+"/contents?permanent=true", nil)
 	// Beside a large backlog, compaction may not be due. The burst's own segments are removed in any case.
 	const maxRounds = 12
 	rounds := 0
