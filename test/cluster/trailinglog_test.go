@@ -77,7 +77,7 @@ func killAfterCompaction(leader, survivor *node) brokertest.RaftEntry {
 			}
 		}
 		send(100)
-		must.Get(ch.QueuePurge("gone", false))(t)
+		apiAt(leader.address(leader.http)).Call(t, "DELETE", "/api/queues/%2F/gone/contents?permanent=true", nil)
 		c.await("compaction has removed an old segment", func() bool {
 			send(4)
 			return watch.Seen(t)

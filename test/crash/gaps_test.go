@@ -22,7 +22,7 @@ func (s *session) populateGaps() {
 	s.send("", "bulk", amqp.Publishing{Body: make([]byte, 30<<20)})
 	s.passSegment()
 	s.send("", "bulk", amqp.Publishing{Body: make([]byte, 8<<20)}) // waste that makes the copy worthwhile
-	must.Get(s.ch.QueuePurge("bulk", false))(s.t)
+	s.purgeBulk()
 	must.Eventually(s.t, "the copy", func() bool {
 		oldest, err := os.Stat(segments(s.data)[0])
 		return err == nil && oldest.Size() > 900<<10 && oldest.Size() < 1<<20
@@ -40,5 +40,5 @@ func (s *session) populateGaps() {
 
 func (s *session) passSegment() {
 	s.roll()
-	must.Get(s.ch.QueuePurge("bulk", false))(s.t)
+	s.purgeBulk()
 }

@@ -116,11 +116,14 @@ func (s *session) roll() {
 	s.send("", "bulk", amqp.Publishing{Body: make([]byte, 32<<20)})
 }
 
+// purgeBulk frees the messages of roll.
+func (s *session) purgeBulk() { s.api(204, "DELETE", "/queues/%2F/bulk/contents?permanent=true", "") }
+
 // freeDeclarations frees every segment written so far. No queue may have messages.
 func (s *session) freeDeclarations() {
 	s.t.Helper()
 	s.roll()
-	s.api(204, "DELETE", "/queues/%2F/bulk/contents?permanent=true", "")
+	s.purgeBulk()
 	must.Eventually(s.t, "segments to be freed", func() bool {
 		return len(segments(s.data)) == 1 && !strings.HasSuffix(segments(s.data)[0], "2.seg")
 	})
