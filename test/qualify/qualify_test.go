@@ -104,9 +104,8 @@ func TestQualifyAsRoot(t *testing.T) {
 		c.load.history.audit()
 		c.verifyBucket()
 		c.load.remove()
-		for _, n := range []*node{c.healthy(), c.downstream, c.small} {
-			n.emptyTrash()
-		}
+		c.healthy().emptyTrash()
+		c.downstream.emptyTrash()
 		c.awaitOffloaded(false)
 		c.checkLevels(idle)
 		confirms, deliveries := c.load.totals()
