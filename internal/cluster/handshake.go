@@ -157,13 +157,16 @@ func (n *Node) dial(ctx context.Context, name, purpose string) (c *peerConn, pee
 // greet is the dialer's side of the handshake. It closes the socket if it fails.
 func (n *Node) greet(ctx context.Context, socket net.Conn, name, purpose string) (_ *peerConn, _ report, err error) {
 	c := newPeerConn(socket, tls.Client, n.tls)
-	defer context.AfterFunc(ctx, c.closeOnDone)()
+	keepOpen := context.AfterFunc(ctx, c.closeOnDone)
 	own, reply := n.report(), hello{}
 	if err = c.Handshake(); err == nil {
 		err = c.writeJSON(hello{Report: own, Purpose: purpose, To: name})
 	}
 	if err == nil {
 		err = c.readJSON(&reply)
+	}
+	if !keepOpen() && err == nil { // the reply has arrived, but c is closing
+		err = ctx.Err()
 	}
 	switch alert, _ := errors.AsType[*net.OpError](err); {
 	case alert != nil && alert.Op == "remote error": // the peer rejected this node's key

@@ -179,14 +179,24 @@ func (n *Node) openTunnel(ctx context.Context, v view, p preamble) (net.Conn, er
 	if err != nil {
 		return nil, err
 	}
-	defer context.AfterFunc(ctx, func() { t.Close() })()
-	t.SetDeadline(time.Now().Add(handshakeTimeout))
-	if err := errors.Join(writeValue(t, p), readValue(t, &struct{}{}), t.SetDeadline(time.Time{})); err != nil {
+	if err := sendPreamble(ctx, t, p); err != nil {
 		t.Close()
 		return nil, err
 	}
 	n.tunnels.Add(1)
 	return &tunnel{halfCloser: t, release: func() { n.tunnels.Add(-1) }}, nil
+}
+
+// sendPreamble waits until the leader has accepted the client. The end of ctx closes c, and is then an
+// error even if the response has arrived: the client must get another tunnel, not a closed one.
+func sendPreamble(ctx context.Context, c net.Conn, p preamble) error {
+	keepOpen := context.AfterFunc(ctx, func() { c.Close() })
+	c.SetDeadline(time.Now().Add(handshakeTimeout))
+	err := errors.Join(writeValue(c, p), readValue(c, &struct{}{}), c.SetDeadline(time.Time{}))
+	if !keepOpen() {
+		return ctx.Err()
+	}
+	return err
 }
 
 // connectTunnel opens a stream on the shared connection to the leader. A leader of an older release
