@@ -17,13 +17,13 @@ import (
 	"github.com/firemq/firemq/internal/flow"
 )
 
-// buryBatch is how many dead letters one turn publishes, and buryBytes about how many bytes of them; upkeep goes on with
+// buryBatch is how many dead letters one turn publishes, and buryBytes the most bytes of them; upkeep goes on with
 // the rest. Queues that dead-letter into each other multiply a message: without a bound one publish could keep its
 // connection's event loop for minutes. And whoever rejects, or what expires, is not paused when what it brings has to
 // wait for the disk, as publishers are.
 const (
 	buryBatch = 4096
-	buryBytes = 4 << 20
+	buryBytes = flow.MaxBacklog / 2
 )
 
 // bury carries out what left queues unsettled: each message goes to its queue's dead-letter
@@ -40,7 +40,7 @@ func (t *turn) bury() {
 		return
 	}
 	// Earlier ones still wait there, or these would only wait for the disk, and take memory until then.
-	later := t.b.upkeep.burying.Load() || t.b.store.Pending() > store.HighWater || t.b.pager.behind(false)
+	later := t.b.upkeep.burying.Load() || t.b.store.Pending() > min(2*t.b.backlog.Target(), store.HighWater) || t.b.pager.behind(false)
 	if later && slices.ContainsFunc(g.now, deadItem.lettered) {
 		t.b.upkeep.buryLater(g)
 		return
@@ -87,12 +87,13 @@ func (g *burial) pop() (d deadItem) {
 	return d
 }
 
-// burySome publishes dead letters of g until it reaches limit or buryBytes.
-func (t *turn) burySome(g *burial, limit int) {
+// burySome publishes dead letters of g until it reaches limit or a step of the backlog. It returns
+// their size.
+func (t *turn) burySome(g *burial, limit int) (bytes int64) {
 	// A drop costs about as much as the enqueue that caused it, so a turn can afford all of its own.
 	// Leaving them to upkeep would let a wide fanout into full queues build an unbounded backlog.
 	drops, enqueues := 4*flow.TurnBudget, t.enqueues+flow.TurnBudget
-	for bytes := int64(0); limit > 0 && drops > 0 && bytes < buryBytes && t.enqueues < enqueues && !g.done(); drops-- {
+	for step := t.b.backlog.Step(); limit > 0 && drops > 0 && bytes < step && t.enqueues < enqueues && !g.done(); drops-- {
 		d := g.pop()
 		if d.lettered() {
 			limit--
@@ -108,6 +109,7 @@ func (t *turn) burySome(g *burial, limit int) {
 		clear(t.dead)
 		t.dead = t.dead[:0]
 	}
+	return bytes
 }
 
 // forward publishes and settles a dead letter, or retains it if loading it gave an error.

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"github.com/firemq/firemq/broker/internal/readahead"
+	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/queue"
 )
 
@@ -79,18 +80,20 @@ func (u *unreadDeadLetters) upcoming(yield func(readahead.Ref) bool) {
 
 // forwardUnread forwards the waiting dead letters in order, until one needs another read.
 func (q *Queue) forwardUnread() {
+	var pacer store.Pacer
 	for more := true; more; {
 		q.b.upkeep.awaitRoom(q.b.reader.Closing())
-		t := q.b.newTurn()
-		for n, bytes := 0, 0; more && n < sweepBatch && bytes < buryBytes; n++ {
+		t, bytes := q.b.newTurn(), int64(0)
+		for n := 0; more && n < sweepBatch && bytes < q.b.backlog.Step(); n++ {
 			d, found, err := q.nextUnread(t)
 			if found {
-				bytes += int(d.Entry.Size)
+				bytes += int64(d.Entry.Size)
 				t.forward(&d, err)
 			}
 			more = found
 		}
 		t.free()
+		pacer.Wrote(q.b.store, bytes)
 	}
 }
 

@@ -30,6 +30,7 @@ func (ch *Channel) Produce(q *Queue, b *kafka.Checked) (offset uint64, e *kafka.
 	ch.fresh.PublishConfirm += records
 	ch.fresh.Routed += records
 	ch.grown += int64(len(b.Batch))
+	ch.stored = true
 	ch.conn.pace.CountMessages(b.Count(), t.mono)
 	return offset, nil
 }

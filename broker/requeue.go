@@ -136,7 +136,7 @@ func (c *Conn) ReleaseRetries(name string) (total int, _ *Error) {
 	for more := true; more; {
 		n, pos := q.releaseSomeRetries()
 		total, last, more = total+n, max(last, pos), n > 0
-		if more && c.b.store.Pending() < store.HighWater {
+		if more && !c.b.store.Behind() {
 			continue
 		}
 		if err := c.b.store.SyncUnlessStalled(last); err != nil {

@@ -100,6 +100,9 @@ func needsSingles(queues []*Queue) bool {
 // Stopped implements browse.Executor. A replay continues, because its messages have many destinations.
 func (x *transfer) Stopped() bool { return x.Deed != Replay && len(x.stopped) > 0 }
 
+// BatchBytes implements browse.Executor.
+func (x *transfer) BatchBytes() int64 { return x.c.b.backlog.Step() }
+
 // NeedsBodies implements browse.Executor.
 func (x *transfer) NeedsBodies() bool {
 	if x.Deed == Delete || x.Stopped() {

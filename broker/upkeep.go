@@ -14,6 +14,8 @@ import (
 // releases the backlogs of purged and deleted queues, and settles very many deliveries at a time. It waits
 // for the disk, so another goroutine looks for deliveries that wait for too long.
 type upkeep struct {
+	deadLetters store.Pacer // owned by the goroutine
+
 	b       *Broker
 	wake    chan struct{} // holds one token: there is something to do
 	quit    chan struct{}
@@ -215,7 +217,7 @@ func (u *upkeep) buryAll() {
 		u.graves = u.graves[1:]
 		u.mu.Unlock()
 		for !g.done() {
-			t := u.b.newTurn()
+			t, bytes := u.b.newTurn(), int64(0)
 			select {
 			case <-u.quit:
 				for !g.done() {
@@ -223,9 +225,10 @@ func (u *upkeep) buryAll() {
 					t.finishDeadLetter(&d, errStopping)
 				}
 			default:
-				t.burySome(&g, sweepNow)
+				bytes = t.burySome(&g, sweepNow)
 			}
 			t.free()
+			u.deadLetters.Wrote(u.b.store, bytes)
 			u.awaitRoom(u.quit)
 		}
 	}

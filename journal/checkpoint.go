@@ -10,6 +10,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -101,7 +102,7 @@ func (c *Checkpoint) Save(write func(w io.Writer) error) (err error) {
 		return err
 	}
 	sum := xxhash.New()
-	at := &writerAt{f: f}
+	at := &writerAt{f: f, backlog: j.o.Backlog}
 	buf := bufio.NewWriterSize(at, 128<<10)
 	w := io.MultiWriter(buf, sum)
 	if _, err = w.Write(c.head()); err == nil {
@@ -155,11 +156,18 @@ func (c *Checkpoint) head() []byte {
 type writerAt struct {
 	f   vfs.File
 	off int64
+	// With a backlog, the file is synced in steps, so that a commit never waits for all of it.
+	backlog *flow.Backlog
+	synced  int64
 }
 
 func (w *writerAt) Write(p []byte) (int, error) {
 	n, err := w.f.WriteAt(p, w.off)
 	w.off += int64(n)
+	if err == nil && w.backlog != nil && w.off-w.synced >= w.backlog.Step() {
+		w.synced = w.off
+		err = w.f.Sync()
+	}
 	return n, err
 }
 

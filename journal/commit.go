@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/firemq/firemq/internal/flow"
+	"github.com/firemq/firemq/internal/procs"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/pool"
 )
@@ -226,6 +228,7 @@ func (j *Journal) step() bool {
 	j.mu.Unlock()
 	j.lastFilling.Wait()
 
+	began, before := procs.Now(), j.safe.Load()
 	var err error
 	if j.o.BeforeCommit != nil {
 		err = j.persist(j.writing[0].seg, j.o.BeforeCommit)
@@ -240,6 +243,7 @@ func (j *Journal) step() bool {
 		err = j.commit(chunks[0].seg, chunks[:n], streams, n == len(chunks))
 		chunks = chunks[n:]
 	}
+	j.o.Backlog.Committed(j.safe.Load()-before, procs.Now()-began)
 
 	j.mu.Lock()
 	releaseBodies(j.writing)
@@ -298,8 +302,12 @@ func (j *Journal) commit(s *segment, chunks []*chunk, streams, last bool) error 
 			if len(part) == 0 {
 				break
 			}
-			if err := j.persist(s, func() error { _, err := f.WriteAt(part, chunks[0].off+bytes); return err }); err != nil {
-				return fmt.Errorf("write segment %s: %w", s.name, err)
+			write := j.writePart
+			if bytes == 0 && !j.o.NoSync && j.o.Backlog.NeedsProbe() {
+				write = j.writeWithProbe
+			}
+			if err := write(s, f, part, chunks[0].off+bytes); err != nil {
+				return err
 			}
 			bytes += int64(len(part))
 		}
@@ -330,7 +338,9 @@ func (j *Journal) commit(s *segment, chunks []*chunk, streams, last bool) error 
 	}
 	j.safe.Add(bytes)
 	j.commits.Add(1)
-	observe(&j.commitTime, TimeBounds[:], time.Since(start))
+	took := time.Since(start)
+	j.o.Backlog.Synced(bytes, took)
+	observe(&j.commitTime, TimeBounds[:], took)
 	observe(&j.commitBytes, ByteBounds[:], bytes)
 	observe(&j.commitRecords, RecordBounds[:], records)
 	if j.o.OnCommit != nil && (!last || j.o.AfterCommit == nil) {
@@ -340,6 +350,31 @@ func (j *Journal) commit(s *segment, chunks []*chunk, streams, last bool) error 
 		return fmt.Errorf("close segment %s: %w", s.name, err)
 	}
 	return nil
+}
+
+func (j *Journal) writePart(s *segment, f vfs.File, part []byte, off int64) error {
+	err := j.persist(s, func() error {
+		_, err := f.WriteAt(part, off)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("write segment %s: %w", s.name, err)
+	}
+	return nil
+}
+
+// writeWithProbe is writePart, but syncs the first bytes separately to measure the latency. That
+// commits nothing, and recovery sees it like any commit that a crash has interrupted.
+func (j *Journal) writeWithProbe(s *segment, f vfs.File, part []byte, off int64) error {
+	began, n := procs.Now(), min(len(part), flow.ProbeBytes)
+	if err := j.writePart(s, f, part[:n], off); err != nil {
+		return err
+	}
+	if err := f.Sync(); err != nil {
+		return fmt.Errorf("sync segment %s: %w", s.name, err)
+	}
+	j.o.Backlog.Synced(int64(n), procs.Now()-began)
+	return j.writePart(s, f, part[n:], off+int64(n))
 }
 
 // errStalled is the end of a journal that was closed while it could not write.

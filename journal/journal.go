@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/pins"
 	"github.com/firemq/firemq/internal/vfs"
 )
@@ -36,6 +37,8 @@ type Options struct {
 	After Position
 	// NoSync commits after the write to the operating system.
 	NoSync bool
+	// Backlog, if not nil, receives the size and the duration of each commit.
+	Backlog *flow.Backlog
 
 	// Opening is called by Open before the first call of Replay, with the journal that Open will
 	// return. Only Free, Keep, Adopt and Holds may be used until then.

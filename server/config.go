@@ -68,7 +68,7 @@ const (
 var table = bySection(slices.Concat(
 	baseSettings, tlsSettings, exposureSettings, authSettings, oauthSettings, proxySettings,
 	streamSettings, kafkaSettings, mqttStompSettings, clusterSettings, networkSettings, httpSettings, ruleSettings,
-	bucketSettings, linkSettings, trashSettings,
+	bucketSettings, linkSettings, trashSettings, backlogSettings,
 ))
 
 var baseSettings = []Setting{

@@ -40,11 +40,13 @@ type Account struct {
 	waiting     atomic.Uint32 // reasons at the gate; changes under b.mu
 	diskWaits   atomic.Int32
 	closed      atomic.Bool
+	turnBytes   atomic.Int64 // not 0 while it waits in turn
 
 	bulk, smallReads bool
 	backlogShare     int64 // published while the journal was behind
 	overdraft        int64 // objects created beyond the budget
 	use              alarmUse
+	share            commitShare
 
 	held, unannounced int64
 	announced         int64        // guarded by b.mu

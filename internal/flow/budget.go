@@ -9,6 +9,9 @@
 //     acks that would end the alarm can be queued behind its publishes.
 //   - Caps: incomplete input and declared objects cannot be paged, so each has a share of the limit.
 //
+// A Backlog bounds the uncommitted data by the time that it takes to write. Above that, bulk
+// publishers take turns at the gate.
+//
 // Disk space has a credit of its own, which writers reserve in advance; see DiskCredit. A write
 // without credit waits at the DiskGate.
 //
@@ -66,11 +69,12 @@ type Budget struct {
 	// held is all incomplete input. unannounced is the part that no admitted message covers.
 	held, unannounced, inputCap atomic.Int64
 
-	mu       sync.Mutex
-	gate     []*Account // oldest first, like the next two
-	senders  []*Account // have admitted large messages
-	queued   []*Account // wait for admission
-	admitted int64
+	mu        sync.Mutex
+	gate      []*Account // oldest first, like the next two
+	senders   []*Account // have admitted large messages
+	queued    []*Account // wait for admission
+	admitted  int64
+	committed uint64 // see roomFor
 }
 
 // NewBudget returns a budget without limits. resample requests a new sample and must not block.
@@ -135,6 +139,12 @@ func (b *Budget) SetObjects(room, declaredCap, declared int64) {
 
 // OpenGate resumes the waiters whose reasons have ended. diskReady ends Journal.
 func (b *Budget) OpenGate(diskReady func() bool) {
+	b.OpenGateInTurn(BacklogState{Target: Unlimited}, diskReady)
+}
+
+// OpenGateInTurn is OpenGate, but resumes only the bulk publishers that fit into the backlog. It reports
+// whether others wait only for their turn. The caller must then repeat the call, even without a commit.
+func (b *Budget) OpenGateInTurn(backlog BacklogState, diskReady func() bool) (more bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	var ended Reason
@@ -144,11 +154,22 @@ func (b *Budget) OpenGate(diskReady func() bool) {
 	if len(b.gate) > 0 && diskReady() {
 		ended |= Journal
 	}
+	room := b.roomFor(backlog)
 	b.gate = slices.DeleteFunc(b.gate, func(a *Account) bool {
+		ended := ended
+		switch {
+		case ended&Journal == 0:
+		case room > 0:
+			room -= a.turnBytes.Swap(0)
+		case a.turnBytes.Load() != 0:
+			ended &^= Journal
+			more = true
+		}
 		was := Reason(a.waiting.And(^uint32(ended)))
 		if was&ended != 0 {
 			a.client.Resume(was & ended)
 		}
 		return was&^ended == 0
 	})
+	return more
 }

@@ -46,11 +46,8 @@ type Transferred struct {
 	Dropped int
 }
 
-// A batch ends when it reaches either limit, which bounds the memory of its copies.
-const (
-	transferBatch = 128
-	transferBytes = 4 << 20
-)
+// transferBatch is the most messages in a batch.
+const transferBatch = 128
 
 // Executor applies the action of a Transfer. It counts each message in the result's Done or Failed,
 // unless a consumer takes the message first.
@@ -59,6 +56,8 @@ type Executor interface {
 	Add(m *Browsed)
 	// Execute applies the action to the batch, and empties it. An error ends the transfer.
 	Execute() *base.Error
+	// BatchBytes returns the size at which a batch ends, which bounds the memory of its copies.
+	BatchBytes() int64
 	// NeedsBodies reports whether the next batch must have Browsed.Msg.
 	NeedsBodies() bool
 	// Stopped reports that all further messages fail. They are counted, and no request should follow.
@@ -125,7 +124,7 @@ func (b *Browser) runBatches(req *Transfer, result *Transferred, x Executor) *ba
 		page := b.scan(&batch, func(m *Browsed) bool {
 			size += m.Size
 			x.Add(m)
-			return size < transferBytes
+			return int64(size) < x.BatchBytes()
 		})
 		batch.Skip = 0
 		result.Next, result.More = page.Next, page.More

@@ -33,6 +33,10 @@ func (x *testExecutor) Execute() *base.Error {
 	return x.err
 }
 
+const transferBytes = 4 << 20
+
+func (x *testExecutor) BatchBytes() int64 { return transferBytes }
+
 func (x *testExecutor) NeedsBodies() bool { return false }
 func (x *testExecutor) Stopped() bool     { return false }
 

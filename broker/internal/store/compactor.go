@@ -16,9 +16,6 @@ import (
 )
 
 const (
-	// compactWindow bounds the bytes of copies that wait for an fsync. It leaves publishers half
-	// of HighWater.
-	compactWindow = HighWater / 2
 	// compactAttempts is how often one segment is copied per tick. An attempt misses the messages
 	// that are between a channel and their queue at that moment.
 	compactAttempts = 3

@@ -207,7 +207,7 @@ func (s *Store) copyToEnd(survivors []survivor) (err error) {
 		s.index.Locate(b.queues, false, func() { s.appendCopies(b) })
 		pending = append(pending, b)
 		bytes += b.bytes
-		err = drain(compactWindow)
+		err = drain(s.options.Backlog.Step())
 	}
 	// Also after a read error: a copy that is never relocated would pin its segment.
 	return cmp.Or(err, drain(0))

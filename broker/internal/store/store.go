@@ -24,6 +24,7 @@ import (
 	"github.com/firemq/firemq/broker/internal/stream"
 	"github.com/firemq/firemq/broker/internal/uvarint"
 	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
 )
@@ -35,7 +36,7 @@ type Position = journal.Position
 var ErrCorrupt = journal.ErrCorrupt
 
 // HighWater is the number of pending bytes above which producers must wait.
-const HighWater = 8 << 20
+const HighWater = flow.MaxBacklog
 
 // Index gives the store access to the messages that queues hold. It is called once per batch.
 type Index interface {

@@ -9,6 +9,7 @@ type streamJournal struct{ s *Store }
 // NewStreams returns the set of streams that commits with this store. Call it before Open.
 func (s *Store) NewStreams(o stream.Options) *stream.Set {
 	o.Journal = streamJournal{s}
+	o.Backlog = s.options.Backlog
 	s.streams = stream.NewSet(o)
 	s.options.Streams, s.options.BeforeCommit = streamJournal{s}, s.streams.BeforeCommit
 	return s.streams
@@ -52,7 +53,7 @@ func (s *Store) prepareDescription() (size int64, ok bool) {
 	s.streams.FlushAll()
 	size = s.streams.DescriptionSize()
 	// A small description fits into the journal's reserve, and frees far more than it takes.
-	return size, size <= compactWindow || !s.j.Low() && s.affords(size)
+	return size, size <= HighWater/2 || !s.j.Low() && s.affords(size)
 }
 
 // describeStreamsWhenDue frees the segments that only stream records keep. It leaves that to the

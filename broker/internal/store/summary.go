@@ -167,7 +167,7 @@ func (s *Store) commitSummary(records [][]byte, pos Position) error {
 		streamJournal{s}.Seal()
 		s.j.Unlock()
 	}
-	for window := range slices.Chunk(records, compactWindow/summaryRecordBytes) {
+	for window := range slices.Chunk(records, int(s.options.Backlog.Step()/summaryRecordBytes)) {
 		var last Position
 		for _, record := range window {
 			last = s.appendState(record)

@@ -124,6 +124,7 @@ func (s *Set) BeforeCommit() error {
 // Committed shows the commit's chunks to readers.
 func (s *Set) Committed() {
 	c, due := &s.committing, s.buffered.Load() > s.flushThreshold()
+	before := s.committed.Load()
 	for i := range c.ends {
 		e := &c.ends[i]
 		e.log.mu.Lock()
@@ -133,6 +134,7 @@ func (s *Set) Committed() {
 		due = due || e.log.completedSegment()
 		e.log.mu.Unlock()
 	}
+	s.o.Backlog.Include(s.committed.Load() - before)
 	clear(c.ends)
 	clear(c.direct)
 	c.ends, c.direct = c.ends[:0], c.direct[:0]

@@ -34,6 +34,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/dataformat"
+	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/offload"
 	"github.com/firemq/firemq/internal/pins"
 	"github.com/firemq/firemq/internal/vfs"
@@ -67,6 +68,9 @@ type Journal interface {
 
 // Options configure a Set.
 type Options struct {
+	// Backlog, if not nil, learns the bytes of each commit, and bounds the steps of deferred writes.
+	Backlog *flow.Backlog
+
 	FS          vfs.FS
 	Dir         string // empty: streams are kept in memory
 	NoSync      bool

@@ -19,6 +19,8 @@ const (
 	maxFlushThreshold = 32 << 20
 	// flushesPerTick is how many streams are written each second without another reason.
 	flushesPerTick = 16
+	// minFlushStep keeps the fsyncs of deferred writes a small part of their cost.
+	minFlushStep = 256 << 10
 )
 
 // flushThreshold returns the size of all buffers from which the largest are written. Producers wait
@@ -129,7 +131,7 @@ func (s *Set) flushBacklogs(list []backlog) {
 		if !s.mayChangeFile() {
 			return nil
 		}
-		err := list[i].log.flush(list[i].to, true)
+		err := list[i].log.flushInSteps(list[i].to, s.flushStep(len(list)))
 		s.o.Journal.CommitSoon() // records the progress, so that recovery has few files to repair
 		s.o.OnFlush()
 		return err
@@ -143,6 +145,37 @@ func (s *Set) flushBacklogs(list []backlog) {
 	if vfs.Full(err) && !wasFull {
 		s.o.Log.Warn("cannot write stream segments; the journal keeps their messages until space is free", "error", err)
 	}
+}
+
+// flushStep returns the bytes that each of several streams writes per fsync. A commit shares the disk
+// with these writes, so it waits for one step of each writer.
+func (s *Set) flushStep(streams int) int64 {
+	if s.o.Backlog == nil {
+		return math.MaxInt64
+	}
+	return max(s.o.Backlog.Target()/int64(min(streams, maxWriters)), minFlushStep)
+}
+
+// flushInSteps is flush for chunks that the journal has. A direct write can pass between two steps.
+func (l *Log) flushInSteps(to, step int64) error {
+	for {
+		next := l.endOfStep(to, step)
+		if err := l.flush(next, true); err != nil || next == to {
+			return err
+		}
+	}
+}
+
+// endOfStep returns the end of the first block that completes step unstored bytes, but at most to.
+func (l *Log) endOfStep(to, step int64) int64 {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for i := range l.blocks {
+		if end := l.blocks[i].end(); end-l.stored >= step {
+			return min(end, to)
+		}
+	}
+	return to
 }
 
 // inParallel calls do for each index on up to maxWriters goroutines. It stops at the first error,

@@ -1,0 +1,34 @@
+package broker
+
+import (
+	"time"
+
+	"github.com/firemq/firemq/internal/flow"
+)
+
+// This file keeps the journal's backlog near its target, so that a confirm never waits long behind the
+// writes of others. flow.Backlog derives the target. highWater is the separate limit for memory.
+
+// gateRetry is the time that resumed publishers get to start a commit, before others take their turn.
+const gateRetry = time.Millisecond
+
+// paceBulk makes a bulk publisher wait for its turn. It has just stored n bytes.
+func (c *Conn) paceBulk(n int64) {
+	b := c.b
+	if b.backlog != nil && c.account.Stored(n, b.store.Committed()) && b.store.Behind() {
+		c.account.WaitInTurn(n)
+		if !b.store.Behind() { // otherwise a commit follows, which opens the gate
+			b.done.Signal()
+		}
+	}
+}
+
+func (b *Broker) openGate() {
+	state := flow.BacklogState{Committed: b.store.Committed(), Pending: b.store.Pending(), Target: b.backlog.Target()}
+	more := b.budget.OpenGateInTurn(state, func() bool {
+		return b.store.Pending() < b.highWater()/2 && !b.store.Full() && !b.pager.behind(true)
+	})
+	if more && b.store.Pending() == 0 {
+		b.gateTimer.Reset(gateRetry)
+	}
+}
