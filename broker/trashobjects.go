@@ -131,17 +131,31 @@ func (tr *Trash) withObjects(c *Conn, f TrashFilter, entries []TrashEntry) []Tra
 	return append(slices.DeleteFunc(entries, func(e TrashEntry) bool { return listed[e.ID] }), rows...)
 }
 
-// browseObject reads a deleted stream, which can be a partition of a deleted topic.
-func (tr *Trash) browseObject(c *Conn, f TrashFilter, a *Browse, each func(*Browsed, TrashLabel, int64) bool) (page Page, found bool, e *Error) {
-	page.Next = a.From
+// deletedStream finds the deleted stream or topic that f names, by its own name or a partition's.
+func (tr *Trash) deletedStream(c *Conn, f TrashFilter) (_ keptObject, found bool) {
 	objects := tr.objects(func(o *deleted.Object) bool {
 		named := o.Name == f.Name || slices.ContainsFunc(o.Defs.Queues, func(d QueueDef) bool { return d.Name == f.Name })
 		return named && !f.Held && c.sees(o) && o.Matches(&f)
 	})
 	if len(objects) == 0 || objects[0].Kind == inventory.Queue {
+		return keptObject{}, false
+	}
+	return objects[0], true
+}
+
+// IsStream reports whether Browse reads a stream for f, and thus needs Browse.Start.
+func (tr *Trash) IsStream(c *Conn, f TrashFilter) bool {
+	_, found := tr.deletedStream(c, f)
+	return found
+}
+
+// browseObject reads a deleted stream, which can be a partition of a deleted topic.
+func (tr *Trash) browseObject(c *Conn, f TrashFilter, a *Browse, each func(*Browsed, TrashLabel, int64) bool) (page Page, found bool, e *Error) {
+	page.Next = a.From
+	o, found := tr.deletedStream(c, f)
+	if !found {
 		return page, false, nil
 	}
-	o := objects[0]
 	i := slices.IndexFunc(o.queues, func(q *Queue) bool { return q.name == f.Name })
 	q := o.queues[max(i, 0)]
 	if e := c.mayReadTrash(q); e != nil {

@@ -85,7 +85,15 @@ func browseTrash(r *request, input input[ops.TrashBrowseQuery]) error {
 	case in.State != nil:
 		return badRequest("removed messages have no state; use removal_reason")
 	}
-	a, g, err := r.browse(&in.BrowseQuery, false)
+	stream := false
+	err = r.act(func(c *broker.Conn) error {
+		stream = r.trash().IsStream(c, f)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	a, g, err := r.browse(&in.BrowseQuery, stream)
 	if err != nil {
 		return err
 	}
