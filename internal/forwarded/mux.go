@@ -7,6 +7,8 @@ import (
 	"io"
 	"net"
 	"sync"
+
+	"github.com/firemq/firemq/internal/procs"
 )
 
 // A frame is: kind u8, stream u64, value u32, and for frameData that many bytes. Integers are
@@ -21,6 +23,7 @@ const (
 	headerSize = 13
 	maxData    = 32 << 10  // per frame, and so per turn of a stream
 	maxBatch   = 256 << 10 // queued bytes at which writers wait for their turn
+	fullBatch  = 64 << 10  // a larger write saves little
 )
 
 // Mux carries the tunnels between two nodes over one connection, which saves a TLS session for each
@@ -160,6 +163,7 @@ func (m *Mux) send() error {
 		for len(m.out) == 0 && m.err == nil {
 			m.work.Wait()
 		}
+		m.collect()
 		batch, m.out = m.out, batch[:0]
 		m.fill()
 		err := m.err
@@ -170,6 +174,17 @@ func (m *Mux) send() error {
 		if err != nil {
 			return err
 		}
+	}
+}
+
+// collect lets the batch grow for as long as other goroutines are adding to it. One commit or one poll
+// has output for many streams, and the first of them wakes the sender. m.mu must be held.
+func (m *Mux) collect() {
+	for size := 0; size < len(m.out) && len(m.out) < fullBatch; {
+		size = len(m.out)
+		m.mu.Unlock()
+		procs.YieldToWoken()
+		m.mu.Lock()
 	}
 }
 

@@ -7,9 +7,14 @@ import (
 	"io"
 	"net"
 	"os"
+	"runtime"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/firemq/firemq/internal/must"
 )
 
 // muxPair returns the opening side, and a function that opens a stream and returns both its ends.
@@ -173,4 +178,44 @@ func TestInputAgeCountsUnreadData(t *testing.T) {
 	if _, known := near.InputAge(); known {
 		t.Error("the sender has received data")
 	}
+}
+
+// countingConn counts its writes, which take no time.
+type countingConn struct {
+	net.Conn
+	writes, bytes atomic.Int64
+}
+
+func (c *countingConn) Write(p []byte) (int, error) {
+	c.writes.Add(1)
+	c.bytes.Add(int64(len(p)))
+	return len(p), nil
+}
+
+func TestOutputOfManyStreamsSharesAWrite(t *testing.T) {
+	const streams = 100
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	synctest.Test(t, func(t *testing.T) {
+		socket, _ := net.Pipe()
+		defer socket.Close()
+		conn := &countingConn{Conn: socket}
+		m := NewMux(conn, nil)
+		go m.Serve()
+		committed := make(chan struct{})
+		for range streams {
+			s := must.Get(m.Open())(t)
+			go func() {
+				<-committed
+				s.Write([]byte{1})
+			}()
+		}
+		synctest.Wait()
+		conn.writes.Store(0)
+		conn.bytes.Store(0)
+		close(committed)
+		synctest.Wait()
+		if conn.writes.Load() > streams/10 || conn.bytes.Load() != streams*(headerSize+1) {
+			t.Errorf("%d bytes took %d writes", conn.bytes.Load(), conn.writes.Load())
+		}
+	})
 }

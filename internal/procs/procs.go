@@ -102,6 +102,10 @@ func (y *Yielder) Yield(now time.Duration) {
 	}
 }
 
+// YieldToWoken lets the goroutines that wait for the caller's P run first. A woken goroutine runs before
+// those, so one that collects their output would otherwise get it piece by piece.
+func YieldToWoken() { goyield() }
+
 // goyield is runtime.Gosched, except that it wakes no thread for an idle P. The runtime keeps it stable
 // for outside callers (go.dev/issue/67401).
 //
