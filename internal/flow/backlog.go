@@ -16,7 +16,7 @@ const (
 	smallCommit = 64 << 10
 	// latencyFactor makes the backlog last this many of the shortest commits. It is written in two
 	// commits, so the latency of a slow disk or a far follower leaves most of the time for data.
-	latencyFactor = 6
+	latencyFactor = 5
 	// probeInterval is the number of large commits in a row after which the latency is measured again.
 	probeInterval = 32
 	// smoothing is the number of commits over which the target follows a change.
@@ -30,7 +30,7 @@ type Backlog struct {
 	delay  time.Duration
 	target atomic.Int64
 
-	latencies  [4]time.Duration // of the latest small writes, newest first; 0 until measured
+	latencies  [8]time.Duration // of the latest small writes, newest first; 0 until measured
 	sinceSmall int              // commits
 	otherBytes int64            // of the current commit, outside the journal
 }
@@ -64,8 +64,13 @@ func (b *Backlog) NeedsProbe() bool {
 	if b.Target() == MaxBacklog { // a probe is expensive if the latency is what keeps the target there
 		return b != nil && b.sinceSmall >= 8*probeInterval
 	}
+	if b.latencies[0] > 3*b.latency() { // it may have risen, which would throttle too much
+		return b.sinceSmall >= probeInterval/8
+	}
 	return b.sinceSmall >= probeInterval
 }
+
+func (b *Backlog) latency() time.Duration { return slices.Min(b.latencies[:]) }
 
 // Synced records the time of one write to the journal, including its fsync.
 func (b *Backlog) Synced(bytes int64, took time.Duration) {
@@ -103,7 +108,11 @@ func (b *Backlog) Committed(bytes int64, took time.Duration) {
 		return
 	}
 	target := b.Target()
-	allowed := max(b.delay, latencyFactor*min(took, slices.Min(b.latencies[:])))
+	latency := min(took, b.latency())
+	allowed := max(b.delay, latencyFactor*latency)
+	if latency > b.delay { // no target can meet the delay, so the rate matters more
+		allowed *= 2
+	}
 	// One commit proves little: a volume permits short bursts, and a commit can stall.
 	fits := int64(min(float64(bytes)*float64(allowed)/float64(max(took, 1)), float64(2*target)))
 	// A commit that is small for the target understates the rate, so it counts less.

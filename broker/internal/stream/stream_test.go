@@ -11,7 +11,9 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
+	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/frames/chunk"
 	"github.com/firemq/firemq/internal/leak"
 	"github.com/firemq/firemq/internal/seeded"
@@ -472,5 +474,25 @@ func TestLastChunkOfLargePublish(t *testing.T) {
 	must(t, l.Commit())
 	if ids, _ := readAll(t, l.NewReader(Start{Origin: FromLast}, func() {})); len(ids) != 12_000-maxChunkEntries {
 		t.Errorf("the last chunk has %d entries", len(ids))
+	}
+}
+
+func TestDeferredWritesAreSyncedInSteps(t *testing.T) {
+	const messages, size = 100, 40 << 10
+	disk := vfs.NewMem()
+	fs, ops := countOps(disk)
+	r := open(t, fs, unlimited)
+	r.set.o.Backlog = flow.NewBacklog(time.Millisecond)
+	for id := range uint64(messages) {
+		publish(r, id, id+1, size)
+		must(t, r.Commit())
+	}
+	before := ops[vfs.OpSync].Load()
+	r.set.FlushAll()
+	if syncs := ops[vfs.OpSync].Load() - before; syncs < messages*size/r.set.o.Backlog.Target() || r.set.Unwritten() != 0 {
+		t.Errorf("%d fsyncs leave %d bytes unwritten", syncs, r.set.Unwritten())
+	}
+	if ids, damaged := readAll(t, fromFirst(open(t, disk.Crash(1), unlimited, r.records...))); len(ids) != messages || damaged != 0 {
+		t.Errorf("read %d messages and %d damaged chunks", len(ids), damaged)
 	}
 }

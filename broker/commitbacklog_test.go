@@ -1,0 +1,103 @@
+package broker
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/flow"
+	"github.com/firemq/firemq/internal/must"
+)
+
+var bulkBody = strings.Repeat("x", 40<<10)
+
+func newBacklogNode(t *testing.T, backlog time.Duration) *testNode {
+	n := newTestNode(t)
+	n.backlog = backlog
+	n.restart()
+	n.declare(QueueDeclare{Name: "queue", Durable: true})
+	n.declare(QueueDeclare{Name: "transient"})
+	n.stream("stream")
+	n.commit()
+	return n
+}
+
+func (c *client) waitsForJournal() bool {
+	c.peer.pauseMu.Lock()
+	defer c.peer.pauseMu.Unlock()
+	return c.peer.paused&Reason(flow.Journal) != 0
+}
+
+// publishUntilPaused sends at most limit messages, and reports whether the client then waits.
+func (c *client) publishUntilPaused(queue string, limit int) bool {
+	for i := 0; i < limit && !c.waitsForJournal(); i++ {
+		c.publish("", queue, bulkBody)
+		c.end()
+	}
+	return c.waitsForJournal()
+}
+
+func TestOnlyBulkPublishersWaitAtTheBacklogTarget(t *testing.T) {
+	for _, destination := range []string{"queue", "stream"} {
+		t.Run(destination, func(t *testing.T) {
+			n := newBacklogNode(t, 10*time.Millisecond)
+			n.syncs.Shut()
+			var bulk []*client
+			for range 40 {
+				c := connect(t, n.b)
+				defer c.Close()
+				if !c.publishUntilPaused(destination, 30) {
+					t.Fatalf("a bulk publisher continues with %d pending bytes", n.b.store.Pending())
+				}
+				bulk = append(bulk, c)
+			}
+			n.publish("", destination, "small")
+			n.end()
+			if n.publishUntilPaused("transient", 10) {
+				t.Error("a client that stores little has to wait")
+			}
+			// The first ones that resume publish nothing, so no commit resumes the others.
+			n.syncs.Open()
+			for _, c := range bulk {
+				must.Eventually(t, "the publisher resumes", func() bool { return !c.waitsForJournal() })
+			}
+		})
+	}
+}
+
+func TestBacklogIsFixedWithoutTheSetting(t *testing.T) {
+	n := newBacklogNode(t, 0)
+	n.syncs.Shut()
+	if !n.publishUntilPaused("queue", 300) || n.b.store.Pending() < 8<<20 {
+		t.Errorf("the publisher has stopped at %d pending bytes", n.b.store.Pending())
+	}
+}
+
+func TestDeadLettersKeepToTheBacklogTarget(t *testing.T) {
+	const messages = 150
+	n := newBacklogNode(t, 0)
+	n.declare(QueueDeclare{Name: "source", Durable: true, Args: table.Table{
+		{Name: "x-message-ttl", Value: table.IntValue(1000)},
+		{Name: "x-dead-letter-exchange", Value: table.StringValue("")},
+		{Name: "x-dead-letter-routing-key", Value: table.StringValue("queue")},
+	}})
+	n.publishUntilPaused("source", messages)
+	n.backlog = 10 * time.Millisecond
+	n.restart()
+	n.syncs.Shut()
+	n.clock.Add(2000)
+	must.Eventually(t, "a writer of dead letters waits for the disk", func() bool {
+		n.b.timers.fire()
+		stacks := make([]byte, 1<<20)
+		return bytes.Contains(stacks[:runtime.Stack(stacks, true)], []byte("(*Pacer).Wrote")) && n.b.store.Behind()
+	})
+	if pending := n.b.store.Pending(); pending > 3*n.b.backlog.Target() {
+		t.Errorf("%d bytes are pending", pending)
+	}
+	n.syncs.Open()
+	must.Eventually(t, "all dead letters", func() bool {
+		n.b.timers.fire()
+		return counts(n.b, "queue").Ready == messages
+	})
+}
