@@ -101,21 +101,26 @@ func padded(n int) int { return (n + alignment - 1) &^ (alignment - 1) }
 func (h *header) tag() uint32 { return uint32(h.salt) | 1 }
 
 func (h *header) checksum(rec []byte, pos int) uint64 {
-	return xxhash.Sum64(rec[8:]) ^ h.salt ^ uint64(pos)
+	return h.salted(xxhash.Sum64(rec[8:]), pos)
 }
 
-// appendRecord appends to b a record for position pos. Its body is head followed by data.
-func (h *header) appendRecord(b []byte, pos, batch int, kind uint32, head, data []byte) []byte {
-	start, size := len(b), len(head)+len(data)
-	b = slices.Grow(b, padded(recordHead+size))
-	b = order.AppendUint64(b, 0)
+func (h *header) salted(sum uint64, pos int) uint64 { return sum ^ h.salt ^ uint64(pos) }
+
+// writeRecord adds a record whose body is head followed by data.
+func (h *header) writeRecord(w *pageWriter, batch int, kind uint32, head, data []byte) {
+	pos, start, size := w.end(), len(w.buf), len(head)+len(data)
+	b := order.AppendUint64(w.buf, 0)
 	b = order.AppendUint32(b, h.tag())
 	b = order.AppendUint32(b, uint32(batch))
 	b = order.AppendUint32(b, uint32(size))
 	b = order.AppendUint32(b, kind)
-	b = append(append(b, head...), data...)
-	order.PutUint64(b[start:], h.checksum(b[start:], pos))
-	return append(b, make([]byte, padded(size)-size)...)
+	w.buf = append(b, head...)
+	sum := xxhash.New()
+	sum.Write(w.buf[start+8:])
+	sum.Write(data)
+	order.PutUint64(w.buf[start:], h.salted(sum.Sum64(), pos))
+	w.add(data)
+	w.buf = append(w.buf, make([]byte, padded(size)-size)...)
 }
 
 // recordAt returns the record at pos of a segment's content, if there is a valid one.

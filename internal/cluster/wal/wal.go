@@ -26,8 +26,6 @@ const (
 	// maxSpares is the number of released segments that are kept for reuse. Overwriting needs no
 	// free space, and syncs faster than appending.
 	maxSpares = 3
-	// writeBytes is the size at which a part of a batch is written, which bounds the buffer.
-	writeBytes = 256 << 10
 	// A batch below smallBatch that extends its file also appends up to growBytes of zeros. The next
 	// batches then overwrite, so their fsyncs need not write the file's length.
 	smallBatch, growBytes = 16 << 10, 256 << 10
@@ -169,21 +167,15 @@ func (l *Log) save(hard *pb.HardState, entries []*pb.Entry) error {
 
 func (l *Log) writeBatch(hard *pb.HardState, entries []*pb.Entry) (end int, err error) {
 	var head [hardSize]byte
-	h, pos := &l.segments[len(l.segments)-1], l.end
-	l.buf = l.buf[:0]
+	h := &l.segments[len(l.segments)-1]
+	w := pageWriter{file: l.file, pos: l.end, buf: l.buf[:0]}
 	for _, e := range entries {
-		if len(l.buf) >= writeBytes {
-			if _, err := l.file.WriteAt(l.buf, int64(pos)); err != nil {
-				return 0, err
-			}
-			pos += len(l.buf)
-			l.buf = l.buf[:0]
-		}
-		l.buf = h.appendRecord(l.buf, pos+len(l.buf), l.end, kindEntry, appendEntryHead(head[:0], e), e.Data)
+		h.writeRecord(&w, l.end, kindEntry, appendEntryHead(head[:0], e), e.Data)
 	}
-	l.buf = h.appendRecord(l.buf, pos+len(l.buf), l.end, kindHard, appendHard(head[:0], hard), nil)
-	end = pos + len(l.buf)
-	_, err = l.file.WriteAt(l.buf, int64(pos))
+	h.writeRecord(&w, l.end, kindHard, appendHard(head[:0], hard), nil)
+	end = w.end()
+	err = w.finish(l.size)
+	l.buf = w.buf
 	if err == nil && l.size < end && end < l.o.SegmentBytes && end-l.end < smallBatch {
 		err = l.grow(end)
 	}

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -16,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/firemq/firemq/internal/leak"
+	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -311,4 +313,43 @@ func FuzzSegment(f *testing.F) {
 func FuzzLegacy(f *testing.F) {
 	f.Add(legacyFile(f, 2))
 	f.Fuzz(func(t *testing.T, file []byte) { checkFuzzed(t, legacyLog(t, file)) })
+}
+
+// In a reused segment, only a batch's first page may be written in part, and that page is in the cache.
+func TestBatchesAreWrittenInWholePages(t *testing.T) {
+	rng := seeded.Rand(t)
+	var writes []vfs.Op
+	o := options(&vfs.Faults{FS: vfs.NewMem(), Check: func(op vfs.Op) error {
+		if op.Kind == vfs.OpWrite && strings.HasSuffix(op.Name, ".wal") {
+			writes = append(writes, op)
+		}
+		return nil
+	}})
+	o.SegmentBytes = 16 << 20
+	noError(t, Create(o, Base{}))
+	l, _ := open(t, o, Base{})
+	noError(t, l.Save(hardState(1), nil))
+	noError(t, l.file.Truncate(int64(o.SegmentBytes)))
+	l.size, writes = o.SegmentBytes, nil
+	var saved []*pb.Entry
+	for range 12 {
+		first := len(saved)
+		for range rng.IntN(20) {
+			e := entry(1, uint64(len(saved)+1))
+			e.Data = make([]byte, rng.IntN([]int{100, directBytes, 2 * directBytes}[rng.IntN(3)]))
+			rand.NewChaCha8([32]byte{byte(len(saved))}).Read(e.Data)
+			saved = append(saved, e)
+		}
+		noError(t, l.Save(hardState(1), saved[first:]))
+	}
+	for _, w := range writes {
+		if end := int(w.Off) + w.Len; end%pageSize != 0 && end > pageEnd(int(w.Off)) {
+			t.Errorf("a write of %d bytes at %d ends within a new page", w.Len, w.Off)
+		}
+	}
+	c, err := Read(o, Base{})
+	noError(t, err)
+	if !slices.EqualFunc(c.Entries, saved, func(a, b *pb.Entry) bool { return bytes.Equal(a.Data, b.Data) }) {
+		t.Errorf("the %d entries that were read differ from the %d saved ones", len(c.Entries), len(saved))
+	}
 }
