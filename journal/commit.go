@@ -224,6 +224,7 @@ func (j *Journal) step() bool {
 	j.writing, j.batch = j.batch, j.writing[:0]
 	j.tail, j.settle, j.start = nil, nil, 0
 	j.deferral.urgent, j.deferral.holding = false, false
+	j.endIfConsumed()
 	j.filling, j.lastFilling = j.lastFilling, j.filling
 	j.mu.Unlock()
 	j.lastFilling.Wait()

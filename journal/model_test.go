@@ -6,7 +6,9 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/internal/vfs"
 )
@@ -62,7 +64,7 @@ func (m *model) run() {
 		}}
 		m.note("open")
 		r := &replayed{}
-		j, _, err := Open(Options{FS: disk, Dir: "journal", SegmentBytes: 8 << 10, manual: true}, r)
+		j, _, err := Open(Options{FS: disk, Dir: "journal", SegmentBytes: 8 << 10, manual: true, Backlog: flow.NewBacklog(time.Millisecond)}, r)
 		if err != nil && !errors.Is(err, errCrash) {
 			m.fatalf("open: %v", err)
 		}
@@ -122,6 +124,9 @@ func (m *model) act() {
 		m.append(e)
 	case p < 80:
 		m.note("step")
+		for i := 0; p%4 == 0 && i < 1000; i++ { // after many large commits, the next one has a probe
+			j.o.Backlog.Synced(flow.MinBacklog, time.Millisecond)
+		}
 		j.step()
 	case p < 90:
 		m.note("keep")

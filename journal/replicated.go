@@ -18,6 +18,21 @@ func (j *Journal) Barrier() Position {
 	return j.batch[0].seg.base + uint64(j.batch[0].off)
 }
 
+// shortSegment is the least size of a segment that ends early, as a multiple of the backlog's target. A
+// new segment takes three extra commits, and the target grows with their cost.
+const shortSegment = 8
+
+// endIfConsumed seals the current segment at the next append if consumers have taken most of it. Nodes
+// leave such a file in dirty pages until it is removed, and any sync of their file system writes those
+// at once. mu is held.
+func (j *Journal) endIfConsumed() {
+	s := j.cur
+	if j.replica == nil || s.end < shortSegment*j.o.Backlog.Target() || j.hasNeededStreams(s) {
+		return
+	}
+	s.early = s.early || j.usageOf(s).Live < s.end/3
+}
+
 // createReplicated creates a segment's file with its header. files is held.
 func (j *Journal) createReplicated(s *segment) error {
 	f, err := j.o.FS.Create(s.name)

@@ -50,7 +50,7 @@ type segment struct {
 	end    int64 // file offset of the next record; guarded by Journal.mu
 	sealed bool  // guarded by Journal.mu
 	large  bool  // its first record takes more than a third of it; guarded by Journal.mu
-	early  bool  // seal it at the next append: see prepare and SealForErasure; guarded by Journal.mu
+	early  bool  // seal it at the next append: see prepare, endIfConsumed and SealForErasure; guarded by Journal.mu
 
 	live     atomic.Int64  // targets that are not settled; any goroutine
 	weight   atomic.Int64  // of these targets; any goroutine

@@ -50,6 +50,9 @@ func (j *Journal) write() {
 			// same core should finish its turn, or each commit takes only a fraction of its work.
 			procs.YieldCore()
 		}
+		if j.replica != nil {
+			procs.YieldToWoken() // the readers of forwarded clients, which then share this commit
+		}
 		before := j.safe.Load()
 		j.step()
 		size := j.safe.Load() - before

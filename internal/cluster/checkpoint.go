@@ -56,7 +56,11 @@ func (k *checkpointer) due(n *Node, c *core) bool {
 
 // startIfDue runs on the Raft goroutine.
 func (k *checkpointer) startIfDue(n *Node, c *core) {
-	if k.busy.Load() || !k.due(n, c) {
+	if k.busy.Load() {
+		return
+	}
+	if !k.due(n, c) {
+		k.deleteShortLived(n, c)
 		return
 	}
 	s := c.state()
@@ -76,6 +80,18 @@ func (k *checkpointer) startIfDue(n *Node, c *core) {
 			n.cfg.Log.Warn("cannot save the Raft state; retrying, and the Raft log grows meanwhile; free disk space", "error", err)
 		}
 		k.took, k.failed = time.Since(k.at), err != nil
+		k.busy.Store(false)
+	})
+}
+
+// deleteShortLived takes the place of a checkpoint, which could be syncing one of those files.
+func (k *checkpointer) deleteShortLived(n *Node, c *core) {
+	if !n.disk.store.HasShortLived() || c.applied.Membership.Version < 3 {
+		return
+	}
+	k.busy.Store(true)
+	n.running.Go(func() {
+		n.disk.store.DeleteShortLived()
 		k.busy.Store(false)
 	})
 }

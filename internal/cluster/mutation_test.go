@@ -35,7 +35,7 @@ func TestSimulationDetectsMutations(t *testing.T) {
 		{"wait of a sole voter", "claims.go", "alone && !listened", "alone && false"},
 		{"check for divergence", "divergence.go", "&& c.disproves(m)", "&& false"},
 		{"check of acknowledgements", "divergence.go", "if !isAck(m) {", "if true {"},
-		{"files of a trailing state", "replica/refill.go", "c.synced >= 0 || c.resynced", "c.resynced"},
+		{"files of a trailing state", "replica/shortlived.go", "c.synced < 0 && !c.resynced", "!c.resynced"},
 		{"entries of unsynced files", "state.go", "d.releasable(s.Index)", "s.Index"},
 		{"refill at a start", "member.go", "s.disk.removedBy(s.log.Entries)", "nil"},
 		{"wait for appends in flight", "replica/handle.go", "h.awaitAll()\n", "\n"},

@@ -117,6 +117,7 @@ func (s *simulation) runTrailing(n *simNode) {
 		for goal := s.events["confirm"] + 6 + s.rng.IntN(20); s.events["confirm"] < goal; {
 			s.round(s.workload)
 		}
+		s.deleteShortLived(n)
 		s.must(k.write(n.core.disk, n.core.state(), n.core.log, i > 0))
 		if other := s.nodes[s.rng.IntN(len(s.nodes))]; other != n && s.rng.IntN(4) == 0 {
 			s.crash(other)
@@ -125,6 +126,7 @@ func (s *simulation) runTrailing(n *simNode) {
 	for range s.rng.IntN(8) {
 		s.round(s.workload)
 	}
+	s.deleteShortLived(n)
 }
 
 // crash kills a node, or lets it lose some or all of its unsynced writes.

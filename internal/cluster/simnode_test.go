@@ -338,6 +338,7 @@ func (s *simulation) proposeRandomOp(n *simNode) {
 func (s *simulation) checkpoint(n *simNode) {
 	begun := n.checkpoint
 	if begun == nil {
+		s.deleteShortLived(n)
 		n.checkpoint = new(n.core.state())
 		return
 	}
@@ -347,6 +348,15 @@ func (s *simulation) checkpoint(n *simNode) {
 		return
 	}
 	s.survives(n, n.core.disk.checkpoint(*begun, n.core.log))
+}
+
+// deleteShortLived sometimes does what a node does between two checkpoints, for files of any size.
+func (s *simulation) deleteShortLived(n *simNode) {
+	store := n.core.disk.store
+	store.MinShortLived = 0
+	if !s.history.copying && n.core.applied.Index%3 != 0 {
+		store.DeleteShortLived()
+	}
 }
 
 // source serves the files of a node over a connection that can break.

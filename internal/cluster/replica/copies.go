@@ -145,14 +145,19 @@ func (s *Store) Collect(index uint64, current []File) (pinned bool, err error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for id, c := range s.copies {
+	for id := range s.copies {
 		if id <= index && !keep[id] && s.pins[id] == 0 {
-			s.used.Add(-footprint(c.written))
-			delete(s.copies, id)
-			delete(s.damaged, id)
+			s.forgetCopy(id)
 		}
 	}
 	return pinned, err
+}
+
+// forgetCopy follows the deletion of a file. s.mu must be held.
+func (s *Store) forgetCopy(id uint64) {
+	s.used.Add(-footprint(s.copies[id].written))
+	delete(s.copies, id)
+	delete(s.damaged, id)
 }
 
 func (s *Store) isPinned(id uint64) bool {

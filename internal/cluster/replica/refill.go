@@ -11,8 +11,8 @@ import (
 func (s *Store) CollectUnsynced(index uint64, current []File) error {
 	keep := slices.Clone(current)
 	s.mu.Lock()
-	for id, c := range s.copies {
-		if c.synced >= 0 || c.resynced {
+	for id := range s.copies {
+		if !s.neverSynced(id) {
 			keep = append(keep, File{ID: id})
 		}
 	}

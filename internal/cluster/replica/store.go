@@ -30,6 +30,9 @@ import (
 // Store holds one node's copy of the files. One goroutine calls Apply and Reset. All other methods
 // are safe for concurrent use.
 type Store struct {
+	// MinShortLived is the size from which DeleteShortLived takes a file. Only simulations change it.
+	MinShortLived int64
+
 	fs  vfs.FS
 	dir string
 
@@ -40,21 +43,22 @@ type Store struct {
 	writing sync.Mutex          // guards handles and the creation of files; taken before mu
 	handles map[uint64]vfs.File // files appended to since the last Sync
 
-	mu      sync.Mutex // never held during I/O
-	byName  map[string]*File
-	byID    map[uint64]*File
-	pins    map[uint64]int
-	damaged map[uint64]error
-	amended map[uint64]bool // may include removed files
-	copies  map[uint64]localCopy
-	repairs atomic.Uint64 // that are complete
-	used    atomic.Int64  // by copies; changes under mu
+	mu         sync.Mutex // never held during I/O
+	byName     map[string]*File
+	byID       map[uint64]*File
+	pins       map[uint64]int
+	damaged    map[uint64]error
+	amended    map[uint64]bool // may include removed files
+	copies     map[uint64]localCopy
+	shortLived []File        // removed; see shortlived.go
+	repairs    atomic.Uint64 // that are complete
+	used       atomic.Int64  // by copies; changes under mu
 }
 
 // NewStore returns the store in dir, which contains the given files in synced form.
 func NewStore(fsys vfs.FS, dir string, files []File) *Store {
 	s := &Store{
-		fs: fsys, dir: dir, handles: map[uint64]vfs.File{},
+		MinShortLived: minWriteback, fs: fsys, dir: dir, handles: map[uint64]vfs.File{},
 		pins: map[uint64]int{}, damaged: map[uint64]error{}, copies: map[uint64]localCopy{}, amended: map[uint64]bool{},
 	}
 	for _, f := range files {
@@ -126,7 +130,7 @@ func (s *Store) replace(old string, f *File) {
 			delete(s.byName, name)
 			delete(s.byID, gone.ID)
 			if f == nil || f.ID != gone.ID {
-				s.writeback.removed(*gone)
+				s.noteRemoved(*gone)
 			}
 		}
 	}
