@@ -31,14 +31,14 @@ func (n *Node) keepAppending(ctx context.Context, l *link) {
 	for pause := time.Duration(0); sleep(ctx, pause); pause = retryInterval {
 		select {
 		case <-ctx.Done():
-		case m := <-l.appends:
+		case m := <-l.appends.queue:
 			err := n.sendAppends(ctx, l, m)
 			level := slog.LevelDebug
 			if errors.Is(err, errNoProgress) {
 				level = slog.LevelWarn
 			}
 			n.cfg.Log.Log(ctx, level, "replacing the connection for log entries", "node", l.name, "error", err)
-			drain(l.appends)
+			l.appends.drain()
 			n.mu.Lock()
 			l.appendFailures++
 			l.appendError = err
@@ -64,9 +64,8 @@ func (n *Node) sendAppends(ctx context.Context, l *link, m *pb.Message) error {
 			stop(err)
 			return context.Cause(ctx)
 		}
-		select {
-		case m = <-l.appends:
-		case <-ctx.Done():
+		m = l.appends.take(ctx.Done(), nil)
+		if m == nil {
 			return context.Cause(ctx)
 		}
 	}
@@ -106,9 +105,9 @@ func (n *Node) receiveAppends(c *peerConn, peer report) error {
 		}
 	})
 	for {
-		payload, err := c.expect(frameRaft)
+		m, err := c.readAppend()
 		if err == nil {
-			err = n.deliver(ctx, payload, peer.ID)
+			err = n.deliver(ctx, m, peer.ID)
 		}
 		if err != nil {
 			return err

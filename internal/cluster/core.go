@@ -48,6 +48,8 @@ type coreConfig struct {
 	logger  raft.Logger
 	send    func(*pb.Message) (queued bool) // must not block
 	onApply func(*pb.Entry)                 // for the simulation; may be nil
+	// startSending, if not nil, returns when the queued messages no longer depend on this goroutine.
+	startSending func()
 	// saveLog, if not nil, replaces log.Save for a batch, so that the core needs no clock to time it.
 	saveLog func(*wal.Log, *pb.HardState, []*pb.Entry) error
 	// The entries kept in memory for lagging followers are at most tailSteps times tailStep bytes.
@@ -125,6 +127,11 @@ func (c *core) pinSnapshot(m *pb.Message) (s state, release func()) {
 	s.Files, release = c.disk.store.Pin()
 	m.Snapshot = c.applied.snapshot() // entries may have been applied since Raft asked for it
 	return s, release
+}
+
+func (c *core) firstIndex() uint64 {
+	index, _ := c.FirstIndex() // never fails in memory
+	return index
 }
 
 func (c *core) lastIndex() uint64 {

@@ -34,7 +34,15 @@ const (
 
 // readFrame returns the next frame, reusing buf for its payload.
 func readFrame(r io.Reader, buf []byte) (frameKind, []byte, error) {
-	buf = slices.Grow(buf[:0], frameHeader)[:frameHeader]
+	return readFrameInto(r, func(size int) []byte {
+		buf = slices.Grow(buf[:0], size)[:size]
+		return buf
+	})
+}
+
+// readFrameInto is readFrame with a function that provides the buffers for the header and the payload.
+func readFrameInto(r io.Reader, buffer func(size int) []byte) (frameKind, []byte, error) {
+	buf := buffer(frameHeader)
 	if _, err := io.ReadFull(r, buf); err != nil {
 		return 0, nil, err
 	}
@@ -42,12 +50,16 @@ func readFrame(r io.Reader, buf []byte) (frameKind, []byte, error) {
 	if group != mainGroup || size > maxFrame {
 		return 0, nil, fmt.Errorf("invalid peer frame: group %d, %d bytes", group, size)
 	}
-	buf = slices.Grow(buf[:0], int(size))[:size]
+	buf = buffer(int(size))
 	_, err := io.ReadFull(r, buf)
 	if err == nil && kind == frameError {
 		err = errors.New(string(buf))
 	}
 	return kind, buf, err
+}
+
+func unexpectedFrame(kind frameKind) error {
+	return fmt.Errorf("unexpected peer frame of kind %d", kind)
 }
 
 func appendHeader(dst []byte, kind frameKind, size int) []byte {
@@ -63,6 +75,7 @@ type peerConn struct {
 	// currentTimeout replaces timeout if it is not nil.
 	currentTimeout func() time.Duration
 	in, out        []byte
+	encrypted      int // staged bytes that precede out, and wait in socket
 }
 
 func newPeerConn(socket net.Conn, side func(net.Conn, *tls.Config) *tls.Conn, config *tls.Config) *peerConn {
@@ -100,9 +113,32 @@ func (c *peerConn) read() (kind frameKind, payload []byte, err error) {
 func (c *peerConn) expect(want frameKind) ([]byte, error) {
 	kind, payload, err := c.read()
 	if err == nil && kind != want {
-		err = fmt.Errorf("unexpected peer frame of kind %d", kind)
+		err = unexpectedFrame(kind)
 	}
 	return payload, err
+}
+
+// readAppend returns the next Raft message. A large one is not copied, and keeps its own buffer.
+func (c *peerConn) readAppend() (inbound, error) {
+	m := inbound{Message: new(pb.Message)}
+	c.SetReadDeadline(c.frameDeadline())
+	kind, payload, err := readFrameInto(c.Conn, func(size int) []byte {
+		if size >= largeAppend {
+			m.buffer = newFrameBuffer(size)
+			return *m.buffer
+		}
+		c.in = slices.Grow(c.in[:0], size)[:size]
+		return c.in
+	})
+	switch {
+	case err != nil:
+		return m, err
+	case kind != frameRaft:
+		return m, unexpectedFrame(kind)
+	case m.buffer == nil:
+		return m, proto.Unmarshal(payload, m.Message)
+	}
+	return m, decodeInPlace(payload, m.Message)
 }
 
 func (c *peerConn) readJSON(v any) error {
@@ -122,14 +158,44 @@ func (c *peerConn) writeJSON(v any) error { return c.write(frameJSON, encodeJSON
 
 // stage adds a Raft message to the next flush.
 func (c *peerConn) stage(m *pb.Message) (err error) {
+	if m.GetType() == pb.MsgApp && dataSize(m) >= largeAppend {
+		return c.stageLarge(m)
+	}
 	c.out, err = proto.MarshalOptions{}.MarshalAppend(appendHeader(c.out, frameRaft, proto.Size(m)), m)
+	return err
+}
+
+// stageLarge encrypts large entries from where they are.
+func (c *peerConn) stageLarge(m *pb.Message) error {
+	pieces, size, err := encodeAppend(m)
+	if err != nil {
+		return err
+	}
+	c.out = appendHeader(c.out, frameRaft, size)
+	for _, piece := range pieces {
+		if len(piece) < largeAppend {
+			c.out = append(c.out, piece...)
+			continue
+		}
+		if err := errors.Join(c.encrypt(c.out), c.encrypt(piece)); err != nil {
+			return err
+		}
+		c.out = c.out[:0]
+	}
+	return nil
+}
+
+// encrypt adds p to the bytes that the socket holds until the next flush.
+func (c *peerConn) encrypt(p []byte) error {
+	c.socket.hold()
+	n, err := c.Conn.Write(p)
+	c.encrypted += n
 	return err
 }
 
 func (c *peerConn) flush() error {
 	c.SetWriteDeadline(c.frameDeadline())
-	c.socket.hold()
-	_, err := c.Conn.Write(c.out)
-	c.out = c.out[:0]
+	err := c.encrypt(c.out)
+	c.out, c.encrypted = c.out[:0], 0
 	return errors.Join(err, c.socket.release())
 }

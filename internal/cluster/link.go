@@ -12,21 +12,21 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 	"google.golang.org/protobuf/proto"
-
-	"github.com/firemq/firemq/internal/cluster/replica"
 )
 
 const (
 	reportInterval = 250 * time.Millisecond
 	retryInterval  = 100 * time.Millisecond
+	// fullWrite keeps the encrypted bytes in the cache until the kernel has copied them.
+	fullWrite = 128 << 10
 )
 
 // link is the outgoing connection to one peer. Each report is answered, so a link that is up
 // proves that both directions work. Log entries have a second connection; see appends.go.
 type link struct {
 	name    string
-	queue   chan *pb.Message
-	appends chan *pb.Message
+	queue   *outbox
+	appends *outbox
 	cancel  context.CancelFunc
 
 	// Guarded by Node.mu.
@@ -59,7 +59,7 @@ func (n *Node) syncLinks() {
 // openLink starts to connect to a node. n.mu must be held.
 func (n *Node) openLink(name string) {
 	ctx, cancel := context.WithCancel(n.ctx)
-	l := &link{name: name, queue: make(chan *pb.Message, 1024), appends: make(chan *pb.Message, 1024), cancel: cancel}
+	l := &link{name: name, queue: newOutbox(&n.wakingLinks), appends: newOutbox(&n.wakingLinks), cancel: cancel}
 	n.links[name] = l
 	n.running.Go(func() {
 		for pause := time.Duration(0); sleep(ctx, pause); {
@@ -79,8 +79,8 @@ func (n *Node) linkFailed(l *link, err error) (pause time.Duration) {
 	previous := l.problem
 	l.up, l.problem = nil, err
 	n.mu.Unlock()
-	drain(l.queue)
-	drain(l.appends)
+	l.queue.drain()
+	l.appends.drain()
 	news := previous == nil || errors.Is(previous, errLookupPending) && !errors.Is(err, errLookupPending)
 	level, pause := slog.LevelWarn, retryInterval
 	if _, ok := errors.AsType[*mismatchError](err); ok || errors.Is(err, errDuplicate) {
@@ -92,13 +92,6 @@ func (n *Node) linkFailed(l *link, err error) (pause time.Duration) {
 		n.cfg.Log.Log(n.ctx, level, "cannot connect to cluster node; retrying", "node", l.name, "address", n.address(l.name), "error", err)
 	}
 	return pause
-}
-
-// drain drops the messages in a queue that only the caller reads. Raft retransmits.
-func drain(queue chan *pb.Message) {
-	for len(queue) > 0 {
-		<-queue
-	}
 }
 
 // linkTimeout is short because a new connection recovers from a partition sooner than TCP does.
@@ -143,28 +136,25 @@ func (n *Node) writeLink(ctx context.Context, l *link, c *peerConn) (err error) 
 	ticker := time.NewTicker(reportInterval)
 	defer ticker.Stop()
 	for err == nil {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-ticker.C:
-			err = c.writeJSON(n.report())
-		case m := <-l.queue:
+		switch m := l.queue.take(ctx.Done(), ticker.C); {
+		case m != nil:
 			err = c.writeQueued(m, l.queue)
+		case ctx.Err() != nil:
+			return ctx.Err()
+		default:
+			err = c.writeJSON(n.report())
 		}
 	}
 	return err
 }
 
 // writeQueued sends m together with the messages that wait behind it.
-func (c *peerConn) writeQueued(m *pb.Message, queue chan *pb.Message) error {
+func (c *peerConn) writeQueued(m *pb.Message, o *outbox) error {
 	err := c.stage(m)
-	for err == nil && len(queue) > 0 && len(c.out) < replica.ChunkSize {
-		err = c.stage(<-queue)
+	for err == nil && len(o.queue) > 0 && c.encrypted+len(c.out) < fullWrite {
+		err = c.stage(<-o.queue)
 	}
-	if err != nil {
-		return err
-	}
-	return c.flush()
+	return errors.Join(err, c.flush())
 }
 
 // receiveLink serves the other end of a link until it fails.
@@ -188,7 +178,11 @@ func (n *Node) receiveLink(c *peerConn, peer report) error {
 				n.mu.Unlock()
 			}
 		case kind == frameRaft && own.Cluster != "" && peer.Cluster == own.Cluster:
-			err = n.deliver(n.ctx, payload, peer.ID)
+			m := new(pb.Message)
+			err = proto.Unmarshal(payload, m)
+			if err == nil {
+				err = n.deliver(n.ctx, inbound{Message: m}, peer.ID)
+			}
 		}
 		if err != nil {
 			return err
@@ -198,12 +192,11 @@ func (n *Node) receiveLink(c *peerConn, peer report) error {
 
 // deliver passes a message of the member from to the Raft goroutine. While that is busy with the disk,
 // appends wait. Other messages are dropped, so that the link stays up and carries the node's reports.
-func (n *Node) deliver(ctx context.Context, payload []byte, from uint64) error {
-	m := &pb.Message{}
-	if err := proto.Unmarshal(payload, m); err != nil || m.GetFrom() != from || m.GetType() == pb.MsgSnap {
-		return err
+func (n *Node) deliver(ctx context.Context, m inbound, from uint64) error {
+	if m.GetFrom() != from || m.GetType() == pb.MsgSnap {
+		return nil
 	}
-	if isBulk(m) {
+	if isBulk(m.Message) {
 		select {
 		case n.appends <- m:
 		case <-ctx.Done():
@@ -228,6 +221,9 @@ func (n *Node) learn(peer report) {
 
 // send implements coreConfig.send.
 func (n *Node) send(m *pb.Message) bool {
+	if len(m.Entries) > 0 {
+		n.usedBuffers.forget()
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, l := range n.links {
@@ -240,8 +236,7 @@ func (n *Node) send(m *pb.Message) bool {
 		case m.GetType() == pb.MsgSnap:
 			n.startSnapshot(l, m)
 			return true
-		case len(queue) < cap(queue):
-			queue <- m
+		case queue.put(m):
 			return true
 		}
 	}

@@ -13,7 +13,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	pb "go.etcd.io/raft/v3/raftpb"
 	"golang.org/x/time/rate"
 
 	"github.com/firemq/firemq/internal/cluster/replica"
@@ -47,8 +46,8 @@ type Node struct {
 	running   sync.WaitGroup
 
 	// Input of the Raft goroutine.
-	appends   chan *pb.Message
-	inbox     chan *pb.Message // all other messages, which must not wait for a slot behind appends
+	appends   chan inbound
+	inbox     chan inbound // all other messages, which must not wait for a slot behind appends
 	proposals chan proposal
 	calls     chan func(*core)
 
@@ -60,6 +59,8 @@ type Node struct {
 	// Owned by the Raft goroutine.
 	commitProbe commitProbe
 	commitWatch commitWatch
+	usedBuffers usedBuffers
+	wakingLinks sync.WaitGroup // see outbox
 
 	// damage is why the directory's member was given up at the start, or nil. It is set by Open.
 	damage error
@@ -107,7 +108,7 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	cfg.ElectionTimeout = cmp.Or(cfg.ElectionTimeout, DefaultElectionTimeout)
 	n := &Node{
 		cfg: cfg, process: rand.Text(), started: time.Now(), reserve: newReserve(cfg.Dir),
-		appends: make(chan *pb.Message, 256), inbox: make(chan *pb.Message, 1024),
+		appends: make(chan inbound, 256), inbox: make(chan inbound, 1024),
 		proposals: make(chan proposal, 64), calls: make(chan func(*core)),
 		transferLimit: rate.NewLimiter(transferRate, 4*replica.ChunkSize),
 		links:         map[string]*link{}, catchUps: map[string]catchUp{}, claims: claims{},
@@ -219,7 +220,7 @@ func (n *Node) load(id identity, found *stored) (err error) {
 		n.cfg.Log.Warn("discarded an incomplete write at the end of the Raft log; it was never acknowledged", "position", torn)
 	}
 	n.core, err = n.home.resume(*found, coreConfig{
-		id: id.ID, logger: newRaftLogger(n.cfg.Log), send: n.send, saveLog: n.saveTimed,
+		id: id.ID, logger: newRaftLogger(n.cfg.Log), send: n.send, startSending: n.wakingLinks.Wait, saveLog: n.saveTimed,
 		tailStep: tailStep, tailSteps: int(min(maxTail, cmp.Or(n.cfg.MemoryLimit/16, maxTail)) / tailStep),
 	})
 	if err != nil {
@@ -276,9 +277,9 @@ func (n *Node) run(c *core) (err error) {
 		case <-n.ctx.Done():
 			return nil
 		case m := <-n.inbox:
-			err = c.step(m)
+			err = n.receive(c, m)
 		case m := <-n.appends:
-			err = c.step(m)
+			err = n.receive(c, m)
 		case p := <-n.proposals:
 			c.proposeQueued(p, n.proposals)
 		case f := <-n.calls:
@@ -302,9 +303,9 @@ func (n *Node) run(c *core) (err error) {
 			n.capacity.Store(newCapacity(c.applied.Membership, reachable, tailStep))
 			n.publishProgress(c, reachable)
 		}
-		for _, queue := range []chan *pb.Message{n.inbox, n.appends} { // one fsync covers them all
+		for _, queue := range []chan inbound{n.inbox, n.appends} { // one fsync covers them all
 			for waiting := len(queue); waiting > 0 && err == nil; waiting-- {
-				err = c.step(<-queue)
+				err = n.receive(c, <-queue)
 			}
 		}
 		if err == nil {
@@ -317,12 +318,18 @@ func (n *Node) run(c *core) (err error) {
 			err = errRemoved
 		}
 		if err == nil {
+			n.usedBuffers.recycle(c.firstIndex())
 			n.publish(c)
 			n.maybeLead(c)
 			checkpoints.startIfDue(n, c)
 		}
 	}
 	return err
+}
+
+func (n *Node) receive(c *core, m inbound) error {
+	n.usedBuffers.add(m)
+	return c.step(m.Message)
 }
 
 // call runs f on the Raft goroutine and reports whether it did.

@@ -159,6 +159,9 @@ func (c *core) sendAll(w *work, fromLeader bool) {
 			w.unsent = append(w.unsent, m)
 		}
 	}
+	if c.startSending != nil {
+		c.startSending()
+	}
 }
 
 func (c *core) transmit(m *pb.Message) (queued bool) {
