@@ -180,7 +180,7 @@ func (t timeSearch) run(q *broker.Queue, quit <-chan struct{}) {
 	found := t.result
 	found.Offset, found.Timestamp, err = q.Stream().FindRecord(t.timestamp, t.timestamp == highestTimestamp, quit)
 	if err != nil {
-		found.ErrorCode = wire.StorageError
+		found.ErrorCode = readErrorCode(err)
 	}
 	if found.Offset >= t.end {
 		found.Offset, found.Timestamp = -1, -1

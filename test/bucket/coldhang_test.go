@@ -110,7 +110,7 @@ func TestRemovalPassesHungColdReads(t *testing.T) {
 			for _, subscribe := range []subscriber{overAMQP, overAMQP10, overSTOMP, overFMQ1, overStream} {
 				cold = append(cold, subscribe(t, b, s.name, origin{}))
 			}
-			wantFetchError := fetchFirst(t, b, s.name)
+			wantFetchError := fetchAt(t, b, s.name, 0)
 			awaitWaitingReaders(t, b, len(cold)+1)
 			first := remove(t, s, s.state(t, b).FirstLocal)
 			wantFetchError(kerr.OffsetOutOfRange)
@@ -124,7 +124,7 @@ func TestRemovalPassesHungColdReads(t *testing.T) {
 	ch := channel(t, b)
 	cancelled := ch.NotifyCancel(make(chan string, 1))
 	onChannel(t, ch, deleted.name, amqp.Table{"x-stream-offset": "first"})
-	wantFetchError := fetchFirst(t, b, deleted.name)
+	wantFetchError := fetchAt(t, b, deleted.name, 0)
 	awaitWaitingReaders(t, b, 2)
 	b.API.Call(t, "DELETE", deleted.path(), nil)
 	wantFetchError(kerr.UnknownTopicOrPartition)
@@ -137,10 +137,11 @@ func TestRemovalPassesHungColdReads(t *testing.T) {
 	wantNoTimeout(t, b)
 }
 
-// fetchFirst sends one fetch for offset 0. Its wait outlasts the bucket client's timeouts, so
+// fetchAt sends one fetch for an offset. Its wait outlasts the bucket client's timeouts, so
 // wantNoTimeout detects a lost wake-up.
-func fetchFirst(t *testing.T, b *brokertest.Broker, topic string) (wantError func(error)) {
+func fetchAt(t *testing.T, b *brokertest.Broker, topic string, offset int64) (wantError func(error)) {
 	partition := kmsg.NewFetchRequestTopicPartition()
+	partition.FetchOffset = offset
 	partition.PartitionMaxBytes = 1 << 20
 	request := kmsg.NewPtrFetchRequest()
 	request.MinBytes, request.MaxWaitMillis = 1, int32(time.Minute.Milliseconds())

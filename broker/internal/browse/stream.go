@@ -42,6 +42,9 @@ func (b *Browser) StreamPage(s *streams.Stream, name string, req *Browse, each f
 	if err == nil || p.Scanned > 0 { // the request for the next page reports the error
 		return p, nil
 	}
+	if err == stream.ErrDeleted {
+		return p, base.Errorf(base.NotFound, "%s is deleted", name)
+	}
 	if errors.Is(err, stream.ErrUnavailable) { // the cause names the bucket, which only administrators may see
 		return p, base.Errorf(base.ResourceError,
 			`cannot read the offloaded messages of stream %s from the bucket; retry, or see "firemq ctl bucket status"`, name)

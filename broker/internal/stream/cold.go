@@ -106,6 +106,7 @@ type waiter struct {
 
 // WaitForBucket makes Next wait instead of returning ErrCold, and precedes its first call. Next then fails
 // with ErrUnavailable if a download fails or takes too long, or when quit is closed. quit may be nil.
+// It fails with ErrDeleted instead of waiting for a suspended stream; see InTrash.
 func (r *Reader) WaitForBucket(quit <-chan struct{}) {
 	w := &waiter{make(chan struct{}, 1), quit}
 	r.waiter = w
@@ -119,7 +120,13 @@ func (r *Reader) WaitForBucket(quit <-chan struct{}) {
 
 // awaitCold follows ErrCold. It returns nil if Next should try again at once.
 func (r *Reader) awaitCold(deadline *time.Time) error {
-	if !r.registerCold() {
+	exists, suspended := r.registerCold()
+	// A consumer's feed needs no error, because the deletion stops it.
+	if suspended && !r.InTrash && (r.exact || r.waiter != nil) {
+		r.file.closeCursor()
+		return ErrDeleted
+	}
+	if !exists {
 		return nil
 	}
 	if r.waiter == nil {
@@ -141,9 +148,9 @@ func (r *Reader) awaitCold(deadline *time.Time) error {
 	}
 }
 
-// registerCold lets retention wake the reader, which must not wait for messages that have been removed. It
-// reports whether they still exist.
-func (r *Reader) registerCold() bool {
+// registerCold lets retention and deletion wake the reader, which must not wait for removed
+// messages. They still exist if the stream is suspended, because the trash keeps its segments.
+func (r *Reader) registerCold() (exists, suspended bool) {
 	l := r.log
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -151,10 +158,10 @@ func (r *Reader) registerCold() bool {
 		l.cold = map[*Reader]struct{}{}
 	}
 	l.cold[r] = struct{}{}
-	return l.indexOf(&r.file.segment) >= 0 && l.committed.start <= r.wanted()
+	return l.indexOf(&r.file.segment) >= 0 && l.committed.start <= r.wanted(), l.config.Suspended
 }
 
-// wakeCold follows the removal of messages. l.mu is held.
+// wakeCold follows the removal of messages, or a suspension. l.mu is held.
 func (l *Log) wakeCold() {
 	for r := range l.cold {
 		r.file.wake()

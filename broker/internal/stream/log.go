@@ -157,6 +157,7 @@ func (l *Log) Configure(c Config) {
 	c.reportChange()
 	if c.Suspended {
 		l.wakeReaders()
+		l.wakeCold()
 	}
 	l.set.unswept.add(l)
 	l.measure()

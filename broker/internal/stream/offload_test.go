@@ -32,6 +32,7 @@ type tieredDisk struct {
 	objects map[string][]byte
 	fault   func(content []byte) ([]byte, error) // may be nil
 	hung    bool
+	resumed chan struct{} // closing it ends the hang; may be nil
 }
 
 func (d *tieredDisk) Get(ctx context.Context, key string, offset, length int64, read func(io.Reader) error) error {
@@ -46,8 +47,11 @@ func (d *tieredDisk) Get(ctx context.Context, key string, offset, length int64, 
 	}
 	d.mu.Unlock()
 	if hung {
-		<-ctx.Done()
-		return ctx.Err()
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-d.resumed:
+		}
 	}
 	if err != nil {
 		return err
@@ -321,6 +325,44 @@ func TestRemovalPassesAWaitingReader(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSuspensionEndsWaitingReaders(t *testing.T) {
+	playTiered(t, 1, func(t *testing.T, l *rig, d *tieredDisk) {
+		l.publishEach(t, 5, 1000)
+		l.offloadDue(t, 0)
+		d.hung = true
+		d.resumed = make(chan struct{})
+		cold := coldReader(t, l, Start{FromExact, 1})
+		wantRead(t, cold, 0, 0, ErrCold)
+		searched := make(chan error)
+		search := func() {
+			_, err := l.BisectRecordTime(2, nil)
+			searched <- err
+		}
+		go search()
+		synctest.Wait()
+
+		l.Configure(Config{MaxBytes: -1, Suspended: true})
+		wantRead(t, cold, 0, 0, ErrDeleted)
+		go search() // a request can reach one of its partitions after the deletion
+		for range 2 {
+			if err := <-searched; err != ErrDeleted {
+				t.Errorf("a search returned %v", err)
+			}
+		}
+
+		close(d.resumed)
+		browser := l.NewReader(Start{Origin: FromFirst}, func() {})
+		defer browser.Close()
+		browser.InTrash = true
+		browser.WaitForBucket(nil)
+		if c, err := browser.Next(); c == nil {
+			t.Errorf("a reader of the trash has no chunk: %v", err)
+		}
+		l.Configure(Config{MaxBytes: -1})
+		wantRead(t, coldReader(t, l, Start{FromExact, 0}), 0, 5, nil)
+	})
 }
 
 func TestOffloadedTransactionsAreRecoveredWithoutARequest(t *testing.T) {

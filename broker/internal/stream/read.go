@@ -23,7 +23,7 @@ const (
 	FromExact
 )
 
-// The errors of a reader that started with FromExact. They are permanent.
+// The errors of a reader that started with FromExact. They are permanent. See also WaitForBucket.
 var (
 	ErrExpired = errors.New("retention has removed the offset")
 	ErrDeleted = errors.New("the stream has been deleted")
@@ -83,6 +83,8 @@ type Reader struct {
 	// Lost is the end of the last offsets that were absent for another reason than compaction. It is
 	// the maximum between a Damage and the next chunk.
 	Lost uint64
+	// InTrash lets the reader wait for the bucket although the stream is suspended.
+	InTrash bool
 
 	log     *Log
 	wake    func()

@@ -33,6 +33,7 @@ type browser struct {
 	extent  Extent
 	next    uint64 // the offset to examine next
 	full    bool
+	inTrash bool // the stream was deleted before the page began
 	decoder transcode.Decoder
 }
 
@@ -42,20 +43,21 @@ type browser struct {
 func (s *Stream) Browse(start stream.Start, inTime func() bool, visit Visitor) (_ Extent, next uint64, err error) {
 	first, stable, _ := s.Offsets()              // like a consumer, it does not see open transactions
 	end := uint64(s.Log.Gaps().Last(stable) + 1) // no further page follows for the offsets that a restore has skipped
+	inTrash := s.Removed()
 	switch start.Origin {
 	case stream.FromFirst:
 		start = at(first)
 	case stream.FromNext:
 		start = at(end)
 	case stream.FromLast:
-		next, err = s.tail(start.Value, end, inTime)
+		next, err = s.tail(start.Value, end, inTrash, inTime)
 		start = at(next)
 	}
-	b := browser{stream: s, visit: visit, extent: Extent{First: first, Next: end}, next: next}
+	b := browser{stream: s, visit: visit, extent: Extent{First: first, Next: end}, next: next, inTrash: inTrash}
 	if err == nil {
 		err = b.read(start)
 	}
-	if err != nil {
+	if err != nil && err != stream.ErrDeleted {
 		s.logError("cannot browse stream", err)
 	}
 	return b.extent, b.next, err
@@ -71,6 +73,7 @@ func (b *browser) read(start stream.Start) error {
 	}
 	reader := b.stream.source.NewReader(start, func() {})
 	defer reader.Close()
+	reader.InTrash = b.inTrash
 	reader.WaitForBucket(nil)
 	b.next = min(reader.From, end)
 	for located := start.Origin == stream.FromOffset; !b.full && b.next < end; {

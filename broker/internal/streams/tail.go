@@ -12,12 +12,12 @@ type span struct{ first, end uint64 }
 // tail returns the offset from which a consumer gets the last n messages before end. Markers, aborted
 // records and compacted offsets do not count, so it reads backwards in growing steps. If running
 // returns false, it returns the offset that it has reached.
-func (s *Stream) tail(n, end uint64, running func() bool) (uint64, error) {
+func (s *Stream) tail(n, end uint64, inTrash bool, running func() bool) (uint64, error) {
 	first, _ := s.Range()
 	gaps := s.Log.Gaps()
 	for step := n; n > 0 && gaps.Count(first, end) > 0; step *= 2 {
 		from := gaps.Back(end, min(step, gaps.Count(first, end)))
-		spans, err := s.lastSpans(span{from, end}, n, running)
+		spans, err := s.lastSpans(span{from, end}, n, inTrash, running)
 		if err != nil || !running() {
 			return from, err
 		}
@@ -33,10 +33,11 @@ func (s *Stream) tail(n, end uint64, running func() bool) (uint64, error) {
 }
 
 // lastSpans returns up to n of the last runs of messages within a span.
-func (s *Stream) lastSpans(within span, n uint64, running func() bool) (spans []span, _ error) {
+func (s *Stream) lastSpans(within span, n uint64, inTrash bool, running func() bool) (spans []span, _ error) {
 	reader := s.source.NewReader(at(within.first), func() {})
 	reader.Continue = func(c *stream.Chunk) bool { return c.First < within.end && running() }
 	defer reader.Close()
+	reader.InTrash = inTrash
 	reader.WaitForBucket(nil)
 	for {
 		c, err := reader.Next()
@@ -58,7 +59,10 @@ func (s *Stream) lastSpans(within span, n uint64, running func() bool) (spans []
 // findLast moves a start at the newest chunk back, if that chunk has no committed message.
 func (f *Feed) findLast() {
 	for failing := false; f.Running(); failing = true {
-		offset, err := f.stream.tail(1, f.searchEnd, f.Running)
+		offset, err := f.stream.tail(1, f.searchEnd, false, f.Running)
+		if err == stream.ErrDeleted { // Stop follows
+			return
+		}
 		if err != nil {
 			f.readFailed(err, failing)
 			continue
