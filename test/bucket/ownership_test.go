@@ -13,7 +13,7 @@ import (
 
 // newDirectoryRig has a bucket in a directory, and brokers that notice each other within a second.
 func newDirectoryRig(t *testing.T) (r *toolsRig, b *brokertest.Broker, dir string) {
-	r, _ = newToolsRig(t)
+	r, _ = newToolsRig(t, true)
 	dir = filepath.Join(t.TempDir(), "bucket")
 	r.useDirectory(dir)
 	return r, r.startOn(t.TempDir()), dir
@@ -124,7 +124,7 @@ func TestUnmountedBucketIsRefused(t *testing.T) {
 
 func TestOffloadingKeepsTheLastIntactCopy(t *testing.T) {
 	const count = 3000 // one segment that is too large for a pack, whose parts offloading would upload again
-	r, options := newToolsRig(t)
+	r, options := newToolsRig(t, true)
 	dir := t.TempDir()
 	r.useDirectory(dir)
 	options.Flags = backedUp(t, r.store, "1h").Flags

@@ -25,12 +25,30 @@ type toolsRig struct {
 	server *buckettest.Server
 	store  bucket.Config
 	count  int // messages
+	trash  bool
 }
 
-func newToolsRig(t *testing.T) (*toolsRig, brokertest.Options) {
+// The two kinds of data directory.
+const (
+	complete = false // has all segments as files
+	indexed  = true  // needs the bucket
+)
+
+// withAndWithoutTrash covers both ways in which node.json marks the index of offloaded segments.
+func withAndWithoutTrash(t *testing.T, test func(t *testing.T, trash bool)) {
+	t.Parallel()
+	t.Run("default", func(t *testing.T) { test(t, true) })
+	t.Run("no trash", func(t *testing.T) { test(t, false) })
+}
+
+func newToolsRig(t *testing.T, trash bool) (*toolsRig, brokertest.Options) {
 	t.Parallel()
 	server, store := listen(t)
-	return &toolsRig{T: t, server: server, store: store}, backedUp(t, store, "1h")
+	options := backedUp(t, store, "1h")
+	if !trash {
+		options.Flags = append(options.Flags, "--trash-keep", "0")
+	}
+	return &toolsRig{T: t, server: server, store: store, trash: trash}, options
 }
 
 func (r *toolsRig) publish(b *brokertest.Broker) {
@@ -70,25 +88,42 @@ func (r *toolsRig) run(code int, text, data string, args ...string) {
 	}
 }
 
-func (r *toolsRig) wantFormat(data, format string) {
+func (r *toolsRig) wantFormat(data string, hasIndex bool) {
 	r.Helper()
-	if node := must.Get(os.ReadFile(filepath.Join(data, "node.json")))(r); !strings.Contains(string(node), format) {
-		r.Fatalf("node.json has %s, want format %s", node, format)
+	want := `{"format":10}`
+	switch {
+	case r.trash && hasIndex:
+		want = `{"format":13,"indexed":true,"trash":true}`
+	case r.trash:
+		want = `{"format":13,"trash":true}`
+	case hasIndex:
+		want = `{"format":11}`
+	}
+	if node := must.Get(os.ReadFile(filepath.Join(data, "node.json")))(r); strings.TrimSpace(string(node)) != want {
+		r.Fatalf("node.json has %s, want %s", node, want)
 	}
 }
 
-// wantWhole reads all messages of a stopped directory, which has the bucket only with format 11.
-func (r *toolsRig) wantWhole(data, format string) {
+// wantWhole reads all messages of a stopped directory, which has the bucket only with an index.
+func (r *toolsRig) wantWhole(data string, hasIndex bool) {
 	r.Helper()
-	r.wantFormat(data, format)
-	o := brokertest.Options{Binary: os.Getenv("FIREMQ_PREVIOUS_BIN")}
-	if format == "11" {
+	r.wantFormat(data, hasIndex)
+	o := brokertest.Options{Binary: r.previousBinary()}
+	if hasIndex {
 		o = backedUp(r, r.store, "1h")
 	}
 	o.Data = data
 	b := brokertest.Start(r, o)
 	wantMessages(r, b, 0, r.count, r.count)
 	b.Kill()
+}
+
+// previousBinary returns "" with a trash, whose format no earlier release reads.
+func (r *toolsRig) previousBinary() string {
+	if r.trash {
+		return ""
+	}
+	return os.Getenv("FIREMQ_PREVIOUS_BIN")
 }
 
 // archive returns a directory that is restored from an archive of b.
@@ -132,16 +167,20 @@ func (r *toolsRig) damage(data, pattern string) {
 }
 
 func TestToolsCopyOffloadedStreams(t *testing.T) {
-	r, options := newToolsRig(t)
+	withAndWithoutTrash(t, testCopyOffloadedStreams)
+}
+
+func testCopyOffloadedStreams(t *testing.T, trash bool) {
+	r, options := newToolsRig(t, trash)
 	b := brokertest.Start(t, options)
 	r.offload(b)
 	syncPoint(t, b)
-	r.wantWhole(r.archive(b), "10")
-	r.wantWhole(r.archive(b, "--local-only"), "11")
-	r.wantWhole(restore(t, r.store, "--download"), "10")
+	r.wantWhole(r.archive(b), complete)
+	r.wantWhole(r.archive(b, "--local-only"), indexed)
+	r.wantWhole(restore(t, r.store, "--download"), complete)
 	guest := t.TempDir()
 	r.run(0, "A broker needs --bucket", guest, "restore", r.store.URL)
-	r.wantWhole(guest, "11")
+	r.wantWhole(guest, indexed)
 	r.run(0, "", options.Data, "ctl", "bucket", "take-over", "--yes", "--force") // the guests have left markers
 	firemq(t, r.store, "bucket", "verify", r.store.URL)
 
@@ -159,7 +198,11 @@ func TestToolsCopyOffloadedStreams(t *testing.T) {
 }
 
 func TestToolsRebuildTheIndex(t *testing.T) {
-	r, options := newToolsRig(t)
+	withAndWithoutTrash(t, testRebuildTheIndex)
+}
+
+func testRebuildTheIndex(t *testing.T, trash bool) {
+	r, options := newToolsRig(t, trash)
 	b, data, url := brokertest.Start(t, options), options.Data, r.store.URL
 	head := filepath.Join(data, "streams", "offloaded.json")
 	r.offload(b)
@@ -197,11 +240,11 @@ func TestToolsRebuildTheIndex(t *testing.T) {
 	syncPoint(t, b)
 	b.Stop(t)
 	r.run(0, "segments added: 2", data, "repair", "--bucket", url, "--at", intact)
-	r.wantWhole(data, "11")
+	r.wantWhole(data, indexed)
 }
 
 func TestToolsContinueAfterTheLossOfTheBucket(t *testing.T) {
-	r, options := newToolsRig(t)
+	r, options := newToolsRig(t, true)
 	b, data, file := brokertest.Start(t, options), options.Data, filepath.Join(t.TempDir(), "backup.tar")
 	r.offload(b)
 	b.Kill()
@@ -235,11 +278,22 @@ func (r *toolsRig) wantVersion(b *brokertest.Broker, version string) {
 
 // With FIREMQ_PREVIOUS_BIN, the node that keeps offloading waiting runs that release instead of being down.
 func TestToolsKeepTheIndexOfACluster(t *testing.T) {
-	r, options := newToolsRig(t)
+	withAndWithoutTrash(t, testKeepTheIndexOfACluster)
+}
+
+func testKeepTheIndexOfACluster(t *testing.T, trash bool) {
+	r, options := newToolsRig(t, trash)
 	cluster := brokertest.StartCluster(t, options)
 	leader, late := cluster.Leader(t), cluster.Followers(t)[0]
+	version := "8"
+	if trash {
+		version = "10"
+		must.Eventually(t, "the new cluster has heard from all nodes", func() bool {
+			return strings.Contains(leader.API.Call(t, "GET", "/api/cluster", nil), `"cluster_version":`+version)
+		})
+	}
 	late.Kill()
-	if previous := os.Getenv("FIREMQ_PREVIOUS_BIN"); previous != "" {
+	if previous := r.previousBinary(); previous != "" {
 		current := late.Options
 		late.Options.Binary, late.Options.Env = previous, nil
 		late.Options.Flags = current.Flags[:len(current.Flags)-len(options.Flags)]
@@ -248,17 +302,21 @@ func TestToolsKeepTheIndexOfACluster(t *testing.T) {
 		late.Options = current
 	}
 	r.publish(leader)
-	must.Eventually(t, "offloading waits", func() bool {
-		syncPoint(t, leader)
-		return strings.Contains(leader.Output(), "older release")
-	})
-	r.wantVersion(leader, "7")
+	if trash {
+		r.awaitOffload(leader) // the version already allows it, so it does not wait for the late node
+	} else {
+		must.Eventually(t, "offloading waits", func() bool {
+			syncPoint(t, leader)
+			return strings.Contains(leader.Output(), "older release")
+		})
+		r.wantVersion(leader, "7")
+	}
 	late.Kill()
 	late.Start(t)
 	r.awaitOffload(leader)
-	r.wantVersion(leader, "8")
-	r.wantWhole(r.archive(late), "10")
-	r.wantWhole(r.archive(late, "--local-only"), "11")
+	r.wantVersion(leader, version)
+	r.wantWhole(r.archive(late), complete)
+	r.wantWhole(r.archive(late, "--local-only"), indexed)
 
 	r.stopDuringHungArchive(leader)
 	data := cluster.Leader(t).Options.Data
@@ -266,14 +324,14 @@ func TestToolsKeepTheIndexOfACluster(t *testing.T) {
 		node.Kill()
 	}
 	r.run(0, "standalone", data, "cluster", "recover")
-	r.wantFormat(data, "11")
+	r.wantFormat(data, indexed)
 	r.run(0, "Checked the sizes", data, "doctor", "--bucket", r.store.URL)
 	r.run(0, "first node", data, "cluster", "init")
 	cluster = brokertest.NewCluster(t, options)
 	cluster[0].Options.Data = data
 	cluster.Start(t)
 	leader = cluster.Leader(t)
-	r.wantVersion(leader, "8")
+	r.wantVersion(leader, version)
 
 	for _, pattern := range []string{"*.offloaded", "*offloaded.json"} {
 		damaged := cluster.Followers(t)[0]
