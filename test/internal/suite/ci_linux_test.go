@@ -13,13 +13,15 @@ import (
 )
 
 // Each job of this Makefile prints its name. Variables make one fail, edit a file or kill the run.
+// The kill can end the run's tee before that has forwarded the name, so the job first reports it on
+// descriptor 3, which bypasses tee.
 const fakeJobs = `
 Makefile: ;
 %-deps: ;
 %:
 	@echo "ran $@"
 	@test $@ != "$$EDIT" || touch edited
-	@test $@ != "$$KILL" || kill -KILL 0
+	@test $@ != "$$KILL" || { echo "killed in $@" >&3; kill -KILL 0; }
 	@test $@ != "$$FAIL"
 `
 
@@ -39,7 +41,7 @@ func TestCIKeepsResultsByTree(t *testing.T) {
 		prints, omits string
 	}{
 		{"git init && git add . && git -c user.name=test -c user.email=test@example.com commit -m first", true, "", "fatal"},
-		{"FAIL=test-race KILL=test-clock .ci/run all", false, "ran test-clock", "ran test-root"},
+		{"FAIL=test-race KILL=test-clock .ci/run all 3>&1", false, "killed in test-clock", "ran test-root"},
 		{".ci/run status", false, "jobs\nrace\nclock\nroot\n", "system"},
 		{".ci/run all", true, "ran test-race", "ran test-system"},
 		{".ci/run status", true, "yet to pass 0 of", "race"},
