@@ -48,13 +48,13 @@ cluster-simulate:
 	go test ./server -count=1 -timeout=0 -run='^TestDemotionsLeakNothing$$' -demotions=1000
 
 ## Campaign: Every protocol under every fault for DURATION (60m) from SEED, after an upgrade from PREVIOUS (needs root)
-qualify: test-binary iproute2 .cache/bin/firemq-$(PREVIOUS)
+qualify: test-binary iproute2 strace .cache/bin/firemq-$(PREVIOUS)
 	export FIREMQ_BIN=$(TEST_BIN) FIREMQ_PREVIOUS_BIN=$(TEST_BIN)-$(PREVIOUS); \
 	go test -C test ./kafka -count=1 -run='^TestRollingUpgrade$$' && \
 	go test -C test ./qualify -count=1 -timeout=0 -v -run='^TestQualifyAsRoot$$' -duration=$(DURATION)
 
 ## Campaign: Check that "make qualify" finds a loss without an fsync, the majority or a link's confirm (needs root)
-qualify-mutations: iproute2
+qualify-mutations: iproute2 strace
 	go test -C test ./qualify -count=1 -timeout=0 -v -run='^TestCampaignDetectsMutations$$' -mutations
 
 ## Campaign: A migration of 1,000,000 messages from RabbitMQ, with kills of both brokers and the command

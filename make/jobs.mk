@@ -79,7 +79,7 @@ tiered-deps: .cache/seaweedfs/.installed
 ## Check: Rolling upgrades from earlier releases, each with one cycle of "make qualify" (needs root)
 test-upgrade: upgrade-deps test-binary
 	set -e; for release in $(UPGRADE_FROM); do FIREMQ_PREVIOUS_BIN=$(TEST_BIN)-$$release $(SUITE) upgrade; done
-upgrade-deps: iproute2 $(UPGRADE_FROM:%=.cache/bin/firemq-%)
+upgrade-deps: iproute2 strace $(UPGRADE_FROM:%=.cache/bin/firemq-%)
 
 ## Check: The message path does not allocate
 test-allocs: bench-allocs
