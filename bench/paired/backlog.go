@@ -7,11 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 )
 
 const (
@@ -82,11 +80,9 @@ func (s *settings) measureBacklogs(ctx context.Context, names []string) (all bac
 	if err != nil {
 		return nil, err
 	}
-	ctx, stop, err := s.prepareVolumes(ctx)
-	if err != nil {
+	if err := s.prepareVolumes(); err != nil {
 		return nil, err
 	}
-	defer stop()
 	fmt.Fprint(s.out, backlogHeading())
 	var errs []error
 	for _, c := range selected {
@@ -112,18 +108,10 @@ func (s *settings) measureBacklogs(ctx context.Context, names []string) (all bac
 	return all, errors.Join(errs...)
 }
 
-// prepareVolumes precedes runs on volumes, in which all processes share all cores. Its context also
-// ends at SIGHUP, because a closed terminal must not leave volumes mounted.
-func (s *settings) prepareVolumes(ctx context.Context) (context.Context, context.CancelFunc, error) {
-	if err := s.checkStorage(); err != nil {
-		return nil, nil, err
-	}
+// prepareVolumes precedes runs on volumes, in which all processes share all cores.
+func (s *settings) prepareVolumes() error {
 	s.brokerCores = allCores
-	if signal.Ignored(syscall.SIGHUP) {
-		return ctx, func() {}, nil
-	}
-	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP)
-	return ctx, stop, nil
+	return s.checkStorage()
 }
 
 func (s *settings) checkStorage() (err error) {
@@ -159,7 +147,7 @@ func (s *settings) volumesFor(c backlogCase) *volumes {
 	if c.fanout {
 		stored *= 2 // the volume then holds a copy for each queue
 	}
-	return &volumes{userDir: s.userDir, speed: s.volumeSpeed, size: int64(max(volumeMiB, volumeMiB/2+stored*5/2)) * mebibyte, throttled: true}
+	return s.cloudVolumes(max(volumeMiB, volumeMiB/2+stored*5/2))
 }
 
 // runBacklogCase closes the volumes.

@@ -43,6 +43,9 @@ const (
 const (
 	clusterSize = 3
 	patience    = 2 * time.Minute
+
+	// loadVolumeMiB is small, because the volumes of all compared brokers are in memory at once.
+	loadVolumeMiB = 2048
 )
 
 // broker is a running broker or cluster.
@@ -50,13 +53,15 @@ type broker struct {
 	name                               string
 	quorum, cluster, unpinned, scraped bool
 	delayed, fsync, acls               bool
+	follower, volume                   bool
 
 	dir       string
 	dataDirs  []string // by node; empty if the data is in dir
+	volumes   *volumes // of the suffix volume; nil if the caller provides dataDirs
 	ports     []int
 	listeners []port // that clients can use
 	shovel    bool   // it runs the shovel of the definitions file
-	leader    int    // the node that clients connect to
+	leader    int    // the node that leads the cluster, or the queues of a peer
 	processes []*harness.Process
 	pids      []int // of the processes and their descendants
 
@@ -72,7 +77,19 @@ type broker struct {
 }
 
 func (s *settings) start(ctx context.Context, name string) (*broker, error) {
-	return s.startOn(ctx, name, func(int) ([]string, error) { return nil, nil })
+	if !slices.Contains(strings.Split(name, "-")[1:], "volume") {
+		return s.startOn(ctx, name, func(int) ([]string, error) { return nil, nil })
+	}
+	if err := s.checkStorage(); err != nil {
+		return nil, err
+	}
+	v := s.cloudVolumes(loadVolumeMiB)
+	b, err := s.startOn(ctx, name, v.provide)
+	if err != nil {
+		return nil, errors.Join(err, v.close())
+	}
+	b.volumes = v
+	return b, nil
 }
 
 // startOn calls provide for the data directories of the nodes. The caller removes them.
@@ -80,19 +97,19 @@ func (s *settings) startOn(ctx context.Context, name string, provide func(nodes 
 	b := &broker{name: name, cores: s.brokerCores, clientCores: s.clientCores}
 	parts := strings.Split(name, "-")
 	options := map[string]*bool{
-		"quorum": &b.quorum, "cluster": &b.cluster, "delayed": &b.delayed,
+		"quorum": &b.quorum, "cluster": &b.cluster, "delayed": &b.delayed, "follower": &b.follower, "volume": &b.volume,
 		"unpinned": &b.unpinned, "scraped": &b.scraped, "fsync": &b.fsync, "acls": &b.acls,
 	}
 	for _, suffix := range parts[1:] {
 		if options[suffix] == nil {
-			return nil, fmt.Errorf("unknown suffix %q: use quorum, cluster, delayed, unpinned, scraped, acls or fsync", suffix)
+			return nil, fmt.Errorf("unknown suffix %q: use quorum, cluster, follower, delayed, volume, unpinned, scraped, acls or fsync", suffix)
 		}
 		*options[suffix] = true
 	}
 	if b.fsync && parts[0] != "kafka" {
 		return nil, errors.New("only kafka has the suffix fsync")
 	}
-	b.cluster = b.cluster || b.delayed
+	b.cluster = b.cluster || b.delayed || b.follower
 	b.quorum = b.quorum || b.cluster
 	if b.unpinned {
 		b.cores, b.clientCores = allCores, allCores
@@ -164,7 +181,15 @@ func (b *broker) port(node int, p port) string {
 
 func (b *broker) nodeAddress(node int, p port) string { return nodeHost + ":" + b.port(node, p) }
 
-func (b *broker) address(p port) string { return b.nodeAddress(b.leader, p) }
+// clientNode returns the node that the clients of a leader connect to.
+func (b *broker) clientNode(leader int) int {
+	if b.follower {
+		return (leader + 1) % clusterSize
+	}
+	return leader
+}
+
+func (b *broker) address(p port) string { return b.nodeAddress(b.clientNode(b.leader), p) }
 
 func (b *broker) supports(l load) bool {
 	return slices.Contains(b.listeners, l.port) && l.group != b.unsupported &&
@@ -248,4 +273,9 @@ func (b *broker) stop() {
 		kill(b.proxy)
 	}
 	os.RemoveAll(b.dir)
+	if b.volumes != nil {
+		if err := b.volumes.close(); err != nil {
+			fmt.Fprintf(os.Stderr, "paired: remove the volumes of %s: %v\n", b.name, err)
+		}
+	}
 }

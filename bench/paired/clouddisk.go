@@ -34,9 +34,10 @@ const (
 // cloudDisk is a FUSE file with the limits of a cloud volume.
 type cloudDisk struct {
 	fs.Inode
-	file  *os.File
-	speed int // bytes per second; 0: diskBytesPerSecond
-	size  int64
+	file    *os.File
+	speed   int           // bytes per second; 0: diskBytesPerSecond
+	latency time.Duration // of each request; 0: diskLatency
+	size    int64
 
 	mu   sync.Mutex
 	free time.Time // guarded by mu; when all earlier requests will have been transferred
@@ -44,8 +45,12 @@ type cloudDisk struct {
 
 // serveDisk serves an image under its own name in dir, until dir is unmounted. It prints a line
 // when it is ready.
-func serveDisk(image, dir, speed string, out io.Writer) error {
+func serveDisk(image, dir, speed, latency string, out io.Writer) error {
 	mibPerSecond, err := strconv.Atoi(speed)
+	if err != nil {
+		return err
+	}
+	perRequest, err := time.ParseDuration(latency)
 	if err != nil {
 		return err
 	}
@@ -65,7 +70,7 @@ func serveDisk(image, dir, speed string, out io.Writer) error {
 	server, err := fs.Mount(dir, root, &fs.Options{
 		MountOptions: fuse.MountOptions{DirectMount: true, MaxWrite: diskMaxRequest, MaxBackground: diskQueueDepth, ExtraCapabilities: fuse.CAP_ASYNC_DIO},
 		OnAdd: func(ctx context.Context) {
-			disk := &cloudDisk{file: file, size: info.Size(), speed: mibPerSecond * mebibyte}
+			disk := &cloudDisk{file: file, size: info.Size(), speed: mibPerSecond * mebibyte, latency: perRequest}
 			root.AddChild(info.Name(), root.NewPersistentInode(ctx, disk, fs.StableAttr{}), false)
 		},
 	})
@@ -86,10 +91,11 @@ func (d *cloudDisk) admit(now time.Time, n int) time.Time {
 	}
 	speed := cmp.Or(d.speed, diskBytesPerSecond)
 	d.free = d.free.Add(max(time.Second/diskRequestsPerSecond, time.Duration(n)*time.Second/time.Duration(speed)))
+	latency := cmp.Or(d.latency, diskLatency)
 	if d.free.Before(now) {
-		return now.Add(diskLatency)
+		return now.Add(latency)
 	}
-	return d.free.Add(diskLatency)
+	return d.free.Add(latency)
 }
 
 // sleepUntil avoids Go timers, which can be a millisecond late.

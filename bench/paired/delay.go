@@ -24,8 +24,9 @@ const (
 	nodeHost  = "127.0.0.1"
 	proxyHost = "127.0.0.2"
 
-	// holdTime is less than half of 1 ms, because the proxy's own wake-ups take the rest.
-	holdTime = 450 * time.Microsecond
+	defaultRoundTrip = time.Millisecond
+	// wakeUpTime is the delay that the proxy adds in each direction without holding the data.
+	wakeUpTime = 50 * time.Microsecond
 	// maxHeld is the number of reads that the proxy holds per direction. It then stops reading.
 	maxHeld = 256
 )
@@ -52,7 +53,7 @@ func (s *settings) startProxy(ctx context.Context, b *broker) error {
 		return err
 	}
 	ports := []string{b.port(0, peerPort), b.port(1, peerPort), b.port(2, peerPort), b.port(0, echoPort)}
-	proxy := exec.Command("taskset", "--cpu-list", s.clientCores, self, "-delay", strings.Join(ports, ","))
+	proxy := exec.Command("taskset", "--cpu-list", s.clientCores, self, "-round-trip", s.roundTrip.String(), "-delay", strings.Join(ports, ","))
 	proxy.Stderr = os.Stderr
 	procgroup.Isolate(proxy)
 	if err := proxy.Start(); err != nil {
@@ -106,7 +107,8 @@ func medianRoundTrip(address string) (float64, error) {
 	defer c.Close()
 	c.SetDeadline(time.Now().Add(patience))
 	var times []float64
-	for buffer := make([]byte, bodySize); err == nil && len(times) < 200; {
+	until := time.Now().Add(time.Second)
+	for buffer := make([]byte, bodySize); err == nil && len(times) < 200 && time.Now().Before(until); {
 		began := time.Now()
 		if _, err = c.Write(buffer); err == nil {
 			_, err = io.ReadFull(c, buffer)
@@ -117,7 +119,8 @@ func medianRoundTrip(address string) (float64, error) {
 }
 
 // runProxy forwards the ports until the process is killed or a listener fails.
-func runProxy(ctx context.Context, ports []string) error {
+func runProxy(ctx context.Context, ports []string, roundTrip time.Duration) error {
+	hold := roundTrip/2 - wakeUpTime
 	failed := make(chan error, len(ports))
 	for _, port := range ports {
 		l, err := net.Listen("tcp", net.JoinHostPort(proxyHost, port))
@@ -126,7 +129,7 @@ func runProxy(ctx context.Context, ports []string) error {
 		}
 		defer l.Close()
 		go func() {
-			failed <- accept(l, func(c net.Conn) { relay(c, net.JoinHostPort(nodeHost, port)) })
+			failed <- accept(l, func(c net.Conn) { relay(c, net.JoinHostPort(nodeHost, port), hold) })
 		}()
 	}
 	select {
@@ -150,18 +153,18 @@ func accept(l net.Listener, serve func(net.Conn)) error {
 	}
 }
 
-func relay(client net.Conn, address string) {
+func relay(client net.Conn, address string, hold time.Duration) {
 	server, err := net.Dial("tcp", address)
 	if err != nil {
 		return
 	}
-	go forward(server, client)
-	forward(client, server)
+	go forward(server, client, hold)
+	forward(client, server, hold)
 }
 
 // forward copies src to dst, and then closes both. It keeps reading while it holds earlier data,
 // so the delay does not limit the throughput.
-func forward(dst, src net.Conn) {
+func forward(dst, src net.Conn, hold time.Duration) {
 	type held struct {
 		data []byte
 		due  time.Time
@@ -175,7 +178,7 @@ func forward(dst, src net.Conn) {
 			if err != nil {
 				return
 			}
-			due := time.Now().Add(holdTime)
+			due := time.Now().Add(hold)
 			line <- held{bytes.Clone(buffer[:n]), due}
 		}
 	}()

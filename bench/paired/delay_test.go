@@ -16,7 +16,7 @@ func TestForwardKeepsTheDataAndPassesTheClose(t *testing.T) {
 	dst, receiver := net.Pipe()
 	sent := make([]byte, 4*maxHeld)
 	rand.Read(sent)
-	go forward(dst, src)
+	go forward(dst, src, defaultRoundTrip/2)
 	go func() {
 		defer sender.Close()
 		for i := range sent {

@@ -89,13 +89,19 @@ func fireMQ(command []string) launcher {
 			err = s.startProxy(ctx, b)
 		}
 		if err == nil && b.cluster {
-			err = b.await(ctx, func() error { return b.findLeader(ctx) })
+			err = b.awaitLeader(ctx)
 		}
 		if err != nil {
 			return err
 		}
 		return b.awaitLogin(ctx)
 	}
+}
+
+func (b *broker) awaitLeader(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	return b.await(ctx, func() error { return b.findLeader(ctx) })
 }
 
 // findLeader succeeds when every node of a FireMQ cluster knows a leader.

@@ -5,7 +5,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -71,6 +70,16 @@ var loads = []load{
 	{"rpc-beside-paced", "other", "Transient RPC beside a paced publisher", amqpPort, false, rpcBesidePaced},
 	{"fmq1", "other", "FMQ1, window 1,000", firePort, true, generate(firePort, bench.Options{Persistent: true})},
 
+	persistent("20kb", "cluster", "20 KB, window 100", bench.Options{Size: 20_000, Window: 100}),
+	persistent("48kb", "cluster", "48 KB, window 200", bench.Options{Size: 48_000, Window: 200}),
+	persistent("pairs-40", "cluster", "40 pairs on 40 queues, window 1",
+		bench.Options{Publishers: 40, Consumers: 40, Queues: 40, Window: 1}),
+	persistent("paced-1000", "cluster", "10 pairs on 10 queues at 1,000/s",
+		bench.Options{Publishers: 10, Consumers: 10, Queues: 10, Rate: 1000}),
+	persistent("paced-2000", "cluster", "10 pairs on 10 queues at 2,000/s",
+		bench.Options{Publishers: 10, Consumers: 10, Queues: 10, Rate: 2000}),
+	{"beside-bulk", "cluster", "Confirms at window 1 beside 4 bulk publishers", amqpPort, true, besideBulk},
+
 	transient("queues-1", "spread", "4 pairs on one queue", bench.Options{Publishers: 4, Consumers: 4}),
 	transient("queues-100", "spread", "4 pairs on 100 queues", bench.Options{Publishers: 4, Consumers: 4, Queues: 100}),
 	transient("queues-10000", "spread", "4 pairs on 10,000 queues", bench.Options{Publishers: 4, Consumers: 4, Queues: 10_000}),
@@ -127,49 +136,33 @@ func transient(name, group, title string, o bench.Options) load {
 // generate uses the load generator of firemq bench, which verifies every delivery.
 func generate(p port, o bench.Options) func(context.Context, *turn) error {
 	return func(ctx context.Context, t *turn) error {
-		o := o
-		o.URL = map[port]string{amqpPort: "amqp://", tlsPort: "amqps://", firePort: "fire://"}[p] + t.broker.address(p)
-		o.Consumers = cmp.Or(o.Consumers, 1)
-		o.Warmup, o.Duration = t.warmup, t.turn
-		o.OnBegin, o.OnEnd = t.begin, t.end
-		if p == tlsPort {
-			o.CAFile = t.broker.path(certificateFile)
-		}
-		if t.broker.quorum {
-			o.QueueArguments = map[string]any{"x-queue-type": "quorum"}
-		}
-		report, err := bench.Run(ctx, o)
+		report, err := bench.Run(ctx, t.options(p, o))
 		if err != nil {
 			return err
 		}
 		t.messages = report.ConsumeRate * report.Measured
-		t.p50 = time.Duration(report.Latency.P50 * float64(time.Microsecond))
-		t.p99 = time.Duration(report.Latency.P99 * float64(time.Microsecond))
+		t.setLatency(report.Latency)
 		return report.Err()
 	}
 }
 
-// rpcBesidePaced counts only the calls, but the CPU time of both.
-func rpcBesidePaced(ctx context.Context, t *turn) error {
-	background, cancel := context.WithCancel(ctx)
-	started, result := make(chan struct{}), make(chan error, 1)
-	go func() {
-		report, err := bench.Run(background, bench.Options{
-			URL: "amqp://" + t.broker.address(amqpPort), Consumers: 1, Persistent: true, Rate: 5000,
-			Duration: patience, OnBegin: func() { close(started) },
-		})
-		if err == nil {
-			err = report.Err()
-		}
-		result <- err
-	}()
-	defer cancel()
-	select {
-	case err := <-result:
-		return err
-	case <-started:
+// options adds the broker and the times of the turn to the options of a load.
+func (t *turn) options(p port, o bench.Options) bench.Options {
+	scheme := map[port]string{amqpPort: "amqp://", tlsPort: "amqps://", firePort: "fire://"}[p]
+	o.URL = scheme + t.broker.address(p)
+	o.Consumers = cmp.Or(o.Consumers, 1)
+	o.Warmup, o.Duration = t.warmup, t.turn
+	o.OnBegin, o.OnEnd = t.begin, t.end
+	if p == tlsPort {
+		o.CAFile = t.broker.path(certificateFile)
 	}
-	err := generate(amqpPort, bench.Options{RPC: true, Window: 1})(ctx, t)
-	cancel()
-	return errors.Join(err, <-result)
+	if t.broker.quorum {
+		o.QueueArguments = map[string]any{"x-queue-type": "quorum"}
+	}
+	return o
+}
+
+func (t *turn) setLatency(l bench.Latency) {
+	t.p50 = time.Duration(l.P50 * float64(time.Microsecond))
+	t.p99 = time.Duration(l.P99 * float64(time.Microsecond))
 }

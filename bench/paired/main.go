@@ -40,12 +40,14 @@ type settings struct {
 	scale   float64
 	repeats int
 
-	userDir     string // replaces the simulated volumes of the backlog cases
-	volumeSpeed int    // MiB/s; 0 selects the default
-	quiet       time.Duration
-	rate        float64 // of the mixed load before its steps; 0 selects the default
+	userDir       string        // replaces the simulated volumes of the backlog cases
+	volumeSpeed   int           // MiB/s; 0 selects the default
+	volumeLatency time.Duration // of each request; 0 selects the default
+	quiet         time.Duration
+	rate          float64 // of the mixed load before its steps; 0 selects the default
 
-	delays []float64 // ms that each proxy of a delayed cluster adds to a round trip
+	roundTrip time.Duration // between the nodes of a delayed cluster
+	delays    []float64     // ms that each proxy of a delayed cluster adds to a round trip
 }
 
 const usage = `Usage: bench/run.sh [flags] [load or group ...]
@@ -61,7 +63,9 @@ loads are relative to the first broker. A name may have these suffixes:
 
   -quorum    quorum queues
   -cluster   three nodes
-  -delayed   three nodes with a round trip of 1 ms between them
+  -follower  three nodes, with the clients on a follower
+  -delayed   three nodes, with -round-trip between them
+  -volume    each node has a simulated volume, which needs root
   -unpinned  the broker and the clients share all cores
   -scraped   metrics and the queue list are read every second
   -acls      10,000 Kafka ACLs apply to the clients' user
@@ -70,7 +74,12 @@ loads are relative to the first broker. A name may have these suffixes:
 `
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	signals := []os.Signal{os.Interrupt, syscall.SIGTERM}
+	if !signal.Ignored(syscall.SIGHUP) {
+		// A closed terminal must not leave volumes mounted.
+		signals = append(signals, syscall.SIGHUP)
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), signals...)
 	defer stop()
 	if err := run(ctx, os.Args[1:], os.Stdout); err != nil && !errors.Is(err, flag.ErrHelp) {
 		fmt.Fprintln(os.Stderr, "paired:", err)
@@ -79,8 +88,8 @@ func main() {
 }
 
 func run(ctx context.Context, args []string, out io.Writer) error {
-	if len(args) == 4 && args[0] == serveDiskMode {
-		return serveDisk(args[1], args[2], args[3], out)
+	if len(args) == 5 && args[0] == serveDiskMode {
+		return serveDisk(args[1], args[2], args[3], args[4], out)
 	}
 	s := &settings{builds: map[string][]string{}, out: out}
 	f := flag.NewFlagSet("paired", flag.ContinueOnError)
@@ -109,6 +118,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	backlog := f.Bool("backlog", false, "measure backlog cases instead of loads")
 	f.StringVar(&s.userDir, "dir", "", "run backlog cases or the mixed load in this `directory` instead of on simulated volumes, which need root")
 	f.IntVar(&s.volumeSpeed, "volume-speed", 0, fmt.Sprintf("`MiB/s` of a simulated volume (default %d); lower it if the cores limit a cluster", diskBytesPerSecond/mebibyte))
+	f.DurationVar(&s.volumeLatency, "volume-latency", 0, fmt.Sprintf("time of each request to a simulated volume (default %v)", diskLatency))
+	f.DurationVar(&s.roundTrip, "round-trip", defaultRoundTrip, "round-trip time between the nodes of a delayed cluster")
 	f.DurationVar(&s.quiet, "quiet", time.Minute, "time without traffic before a settled backlog is drained")
 	mixed := f.Bool("mixed", false, "measure the sustained mixed load")
 	f.Float64Var(&s.rate, "rate", 0, fmt.Sprintf("`messages` per second of the mixed load before its steps (default %d, or %d on a cluster)", singleNodeRate, clusterRate))
@@ -136,12 +147,18 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if s.volumeSpeed < 0 || s.volumeSpeed > 0 && (*publish || s.userDir != "") {
 		return errors.New("-volume-speed must be positive, and cannot be combined with -publish or -dir")
 	}
+	if s.volumeLatency < 0 || s.volumeLatency > 0 && (*publish || s.userDir != "") {
+		return errors.New("-volume-latency must be positive, and cannot be combined with -publish or -dir")
+	}
+	if s.roundTrip <= 0 || s.roundTrip != defaultRoundTrip && *publish {
+		return errors.New("-round-trip must be positive, and cannot be combined with -publish")
+	}
 	s.brokers = strings.Split(*brokers, ",")
 	switch {
 	case *probed != "":
 		return probe(*probed, os.Stdin, out)
 	case *delayed != "":
-		return runProxy(ctx, strings.Split(*delayed, ","))
+		return runProxy(ctx, strings.Split(*delayed, ","), s.roundTrip)
 	case *cores && *publish:
 		return errors.New("the cores case has no published table: omit -publish")
 	case *mixed && f.NArg() > 0:
@@ -260,13 +277,14 @@ func (s *settings) checkLimit(samples []sample) error {
 	return errors.Join(errs...)
 }
 
-// takeTurn repeats a stalled turn, and says so.
+// takeTurn repeats a turn that stalled or lost its leader, and says so.
 func (s *settings) takeTurn(ctx context.Context, l load, b *broker) (*turn, error) {
 	const maxAttempts = 3
 	for attempt := 1; ; attempt++ {
 		t := &turn{settings: s, broker: b}
 		err := t.take(ctx, l)
-		if !errors.Is(err, errStalled) || attempt == maxAttempts {
+		repeatable := errors.Is(err, errStalled) || errors.Is(err, errLeaderChanged)
+		if !repeatable || attempt == maxAttempts {
 			return t, err
 		}
 		fmt.Fprintf(s.out, "%s on %s: %v, so the turn is repeated\n", l.name, b.name, err)

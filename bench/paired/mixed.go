@@ -27,11 +27,9 @@ const (
 // measureMixed runs the sustained mixed load on one broker after the other. It continues after a
 // broker that fails, and returns the samples of the others.
 func (s *settings) measureMixed(ctx context.Context) (all mixedResults, err error) {
-	ctx, stop, err := s.prepareVolumes(ctx)
-	if err != nil {
+	if err := s.prepareVolumes(); err != nil {
 		return nil, err
 	}
-	defer stop()
 	var errs []error
 	for _, name := range s.brokers {
 		var samples mixedResults
@@ -43,7 +41,7 @@ func (s *settings) measureMixed(ctx context.Context) (all mixedResults, err erro
 		if strings.Contains(name, "-cluster") {
 			size /= clusterSize
 		}
-		v := &volumes{userDir: s.userDir, speed: s.volumeSpeed, size: int64(max(volumeMiB, size)) * mebibyte, throttled: true}
+		v := s.cloudVolumes(max(volumeMiB, size))
 		_, err := s.runBacklogCase(ctx, backlogCase{workload: load, backlog: deadLettersMiB}, name, v)
 		fmt.Fprintln(s.out, samples.phases())
 		if ctx.Err() != nil {

@@ -103,10 +103,10 @@ func number(v float64, digits int) string {
 // grouped groups the thousands of a positive count.
 func grouped(n int) string { return number(float64(n), len(strconv.Itoa(n))) }
 
-const lineFormat = "%-18s %-24s %13s %11s %9s %9s %10s %11s %8s %11s %8s %5s"
+const lineFormat = "%-18s %-32s %13s %11s %9s %9s %10s %11s %8s %11s %8s %11s %5s"
 
 var heading = fmt.Sprintf(lineFormat, "load", "broker", "CPU µs/msg", "ratio", "kernel µs", "switches", "msg/s", "ratio",
-	"p50 ms", "ratio", "p99 ms", "MiB")
+	"p50 ms", "ratio", "p99 ms", "ratio", "MiB")
 
 // summarize returns a broker's line, with its ratios to the reference broker.
 func summarize(samples []sample, load, broker, reference string) string {
@@ -118,5 +118,5 @@ func summarize(samples []sample, load, broker, reference string) string {
 		return ratio(samples, load, broker, reference, m).String()
 	}
 	return fmt.Sprintf(lineFormat, load, broker, geometricMean(values(samples, load, broker, cpu)), relative(cpu),
-		middle(kernel), middle(switches), middle(rate), relative(rate), middle(p50), relative(p50), middle(p99), middle(memory))
+		middle(kernel), middle(switches), middle(rate), relative(rate), middle(p50), relative(p50), middle(p99), relative(p99), middle(memory))
 }

@@ -48,7 +48,31 @@ type reading struct {
 // errStalled marks a turn without a cost per message. A shared disk can stall for that long.
 var errStalled = errors.New("no message was delivered")
 
+// errLeaderChanged marks a turn whose clients were not on the intended node throughout.
+var errLeaderChanged = errors.New("the leader changed")
+
+// take finds the leader of a FireMQ cluster before and after the load. The queues of a peer are
+// new in each turn, and so are their leaders.
 func (t *turn) take(ctx context.Context, l load) error {
+	b := t.broker
+	if !b.cluster || !t.isFireMQ(b.name) {
+		return t.runLoad(ctx, l)
+	}
+	if err := b.awaitLeader(ctx); err != nil {
+		return err
+	}
+	before := b.leader
+	err := t.runLoad(ctx, l)
+	if err == nil {
+		err = b.awaitLeader(ctx)
+	}
+	if err == nil && b.leader != before {
+		return errLeaderChanged
+	}
+	return err
+}
+
+func (t *turn) runLoad(ctx context.Context, l load) error {
 	if err := pinSelf(t.broker.clientCores); err != nil {
 		return err
 	}

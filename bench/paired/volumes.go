@@ -23,8 +23,14 @@ type volumes struct {
 	userDir   string // if set, the directories are created there and nothing is mounted
 	size      int64  // bytes of each volume
 	throttled bool
-	speed     int // MiB/s if throttled; 0: the default
+	speed     int           // MiB/s if throttled; 0: the default
+	latency   time.Duration // of each request if throttled; 0: the default
 	undo      []func() error
+}
+
+// cloudVolumes returns throttled volumes of this size each, or directories in that of -dir.
+func (s *settings) cloudVolumes(mib int) *volumes {
+	return &volumes{userDir: s.userDir, size: int64(mib) * mebibyte, throttled: true, speed: s.volumeSpeed, latency: s.volumeLatency}
 }
 
 // provide returns a new directory for each node.
@@ -112,7 +118,8 @@ func (v *volumes) serve(image, dir string) error {
 	if err != nil {
 		return err
 	}
-	cmd := exec.Command(self, serveDiskMode, image, dir, fmt.Sprint(v.speed))
+	// The server would otherwise inherit the cores to which an earlier turn pinned the clients.
+	cmd := exec.Command("taskset", "--cpu-list", allCores, self, serveDiskMode, image, dir, fmt.Sprint(v.speed), v.latency.String())
 	cmd.Stderr = os.Stderr
 	procgroup.Isolate(cmd)
 	out, err := cmd.StdoutPipe()
