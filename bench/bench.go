@@ -58,6 +58,9 @@ type Options struct {
 	URL string
 	// ConsumeURL is where consumers connect, perhaps over another protocol; empty: URL. Not for NATS.
 	ConsumeURL string
+	// DeclareAddr is the host:port of the cluster node that declares the queues; empty: that of URL.
+	// RabbitMQ makes this node the leader of a quorum queue.
+	DeclareAddr string
 	// CAFile is a PEM file of authorities to trust beside the system's; Insecure trusts any certificate.
 	CAFile   string
 	Insecure bool

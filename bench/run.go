@@ -100,7 +100,9 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	r.ctx, r.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
 	defer r.cancel(nil)
 
-	if r.control, err = proto.dial(ctx, to); err != nil {
+	declarer := to
+	declarer.Addr = cmp.Or(o.DeclareAddr, to.Addr)
+	if r.control, err = proto.dial(ctx, declarer); err != nil {
 		return nil, err
 	}
 	defer r.control.close()
@@ -111,7 +113,7 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	if o.Predeclared || o.Keep && err == nil {
 		return rep, err
 	}
-	left, deleteErr := r.deleteAll(to)
+	left, deleteErr := r.deleteAll(declarer)
 	switch {
 	case rep != nil && rep.Broken != "":
 		if deleteErr != nil {

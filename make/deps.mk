@@ -177,7 +177,7 @@ chromium:
 shellcheck:
 	@$(call debian,shellcheck,shellcheck)
 
-# nats-server, which bench measures for reference; without it the test of that is skipped.
+# nats-server, a peer in the cluster benchmarks. Without it, the tests that use it are skipped.
 nats:
 	@[ -x $(NATS) ] || { GOBIN=$(CURDIR)/.cache/bin go install github.com/nats-io/nats-server/v2@$(NATS_SERVER) && mv .cache/bin/nats-server $(NATS) && ln -sf $(notdir $(NATS)) .cache/bin/nats-server; } || \
 	echo "nats-server is not installed: the test of bench over NATS will be skipped"

@@ -37,6 +37,7 @@ const (
 	peerPort
 	epmdPort
 	echoPort
+	natsPort
 	portsPerNode
 )
 
@@ -67,11 +68,14 @@ type broker struct {
 
 	cores, clientCores string // as for taskset
 	unsupported        string // a group of loads that it cannot run although it has their port
+	jetStream          bool   // it runs jetStreamLoads, and has no AMQP port
 	syncfs             bool   // its confirms flush the whole file system
 
 	topic    string // of the current Kafka load, from its first turn on
 	oldTopic string // deleted when the next load creates its topic
 	warmups  int    // unrecorded turns of each load, beyond the first
+
+	workQueues []workQueue // of the current JetStream load, from its first turn on
 
 	proxy *exec.Cmd // between the nodes of a delayed cluster; its CPU time does not count
 }
@@ -106,8 +110,8 @@ func (s *settings) startOn(ctx context.Context, name string, provide func(nodes 
 		}
 		*options[suffix] = true
 	}
-	if b.fsync && parts[0] != "kafka" {
-		return nil, errors.New("only kafka has the suffix fsync")
+	if b.fsync && parts[0] != "kafka" && parts[0] != "jetstream" {
+		return nil, errors.New("only kafka and jetstream have the suffix fsync")
 	}
 	b.cluster = b.cluster || b.delayed || b.follower
 	b.quorum = b.quorum || b.cluster
@@ -119,7 +123,7 @@ func (s *settings) startOn(ctx context.Context, name string, provide func(nodes 
 		launch = fireMQ(command)
 	} else if !ok {
 		return nil, fmt.Errorf("unknown broker: add -build %s=BINARY, or set BASE to a commit for base", parts[0])
-	} else if b.scraped || b.acls || b.quorum && parts[0] != "rabbitmq" {
+	} else if b.scraped || b.acls || b.quorum && parts[0] != "rabbitmq" && parts[0] != "jetstream" {
 		return nil, errors.New("this broker does not support the suffix")
 	}
 	var err error
@@ -192,6 +196,9 @@ func (b *broker) clientNode(leader int) int {
 func (b *broker) address(p port) string { return b.nodeAddress(b.clientNode(b.leader), p) }
 
 func (b *broker) supports(l load) bool {
+	if b.jetStream {
+		return slices.Contains(jetStreamLoads, l.name)
+	}
 	return slices.Contains(b.listeners, l.port) && l.group != b.unsupported &&
 		(l.durable || !b.quorum) && (b.shovel || l.name != shovelLoad)
 }
@@ -249,7 +256,10 @@ func (b *broker) awaitPorts(ctx context.Context, list ...port) error {
 	})
 }
 
-func (b *broker) endLoad() { b.topic = "" }
+func (b *broker) endLoad(ctx context.Context) error {
+	b.topic = ""
+	return b.deleteWorkQueues(ctx)
+}
 
 // detachLeader hands the leader of a FireMQ cluster to the caller, and directs clients to another node.
 func (b *broker) detachLeader() *harness.Process {

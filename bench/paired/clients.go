@@ -119,8 +119,10 @@ func (p *pair) publishFor(ctx context.Context, d time.Duration, publish func([]b
 }
 
 // channel opens a connection with amqp091-go.
-func (p *pair) channel() (*amqp.Channel, error) {
-	conn, err := amqp.Dial("amqp://" + p.broker.address(amqpPort))
+func (p *pair) channel() (*amqp.Channel, error) { return p.channelAt(p.broker.address(amqpPort)) }
+
+func (p *pair) channelAt(address string) (*amqp.Channel, error) {
+	conn, err := amqp.Dial("amqp://" + address)
 	if err != nil {
 		return nil, err
 	}
@@ -128,9 +130,9 @@ func (p *pair) channel() (*amqp.Channel, error) {
 	return conn.Channel()
 }
 
-// queue declares a durable queue for this turn. It is deleted before the clients close.
+// queue declares a durable queue for this turn, on the leader. It is deleted before the clients close.
 func (p *pair) queue() (name string, err error) {
-	ch, err := p.channel()
+	ch, err := p.channelAt(p.broker.nodeAddress(p.broker.leader, amqpPort))
 	if err != nil {
 		return "", err
 	}

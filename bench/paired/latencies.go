@@ -19,6 +19,8 @@ func (l latencies) record(took, interval time.Duration) {
 	l.histogram.RecordCorrectedValue(min(took, patience).Microseconds(), interval.Microseconds())
 }
 
-func (l latencies) p99() time.Duration {
-	return time.Duration(l.histogram.ValueAtQuantile(99)) * time.Microsecond
+func (l latencies) p99() time.Duration { return l.percentile(99) }
+
+func (l latencies) percentile(percent float64) time.Duration {
+	return time.Duration(l.histogram.ValueAtQuantile(percent)) * time.Microsecond
 }

@@ -23,7 +23,9 @@ import (
 // launcher starts the processes of a broker, and returns when it serves clients.
 type launcher func(ctx context.Context, s *settings, b *broker) error
 
-var peers = map[string]launcher{"rabbitmq": rabbitMQ, "mosquitto": mosquitto, "lavinmq": lavinMQ, "kafka": apacheKafka}
+var peers = map[string]launcher{
+	"rabbitmq": rabbitMQ, "mosquitto": mosquitto, "lavinmq": lavinMQ, "kafka": apacheKafka, "jetstream": natsJetStream,
+}
 
 var listenerFlags = map[port]string{
 	amqpPort: "amqp", tlsPort: "amqps", firePort: "fire", httpPort: "http",

@@ -38,7 +38,7 @@ func apacheKafka(ctx context.Context, s *settings, b *broker) error {
 	if err := b.awaitPorts(ctx, kafkaPort); err != nil {
 		return err
 	}
-	defer b.endLoad()
+	defer func() { b.topic = "" }()
 	if err := jvmTraining.newFullTopic(ctx, b); err != nil {
 		return err
 	}

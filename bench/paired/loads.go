@@ -134,8 +134,12 @@ func transient(name, group, title string, o bench.Options) load {
 }
 
 // generate uses the load generator of firemq bench, which verifies every delivery.
+// JetStream gets the same load from its own client.
 func generate(p port, o bench.Options) func(context.Context, *turn) error {
 	return func(ctx context.Context, t *turn) error {
+		if t.broker.jetStream {
+			return runJetStream(ctx, t, o)
+		}
 		report, err := bench.Run(ctx, t.options(p, o))
 		if err != nil {
 			return err
@@ -150,6 +154,7 @@ func generate(p port, o bench.Options) func(context.Context, *turn) error {
 func (t *turn) options(p port, o bench.Options) bench.Options {
 	scheme := map[port]string{amqpPort: "amqp://", tlsPort: "amqps://", firePort: "fire://"}[p]
 	o.URL = scheme + t.broker.address(p)
+	o.DeclareAddr = t.broker.nodeAddress(t.broker.leader, p)
 	o.Consumers = cmp.Or(o.Consumers, 1)
 	o.Warmup, o.Duration = t.warmup, t.turn
 	o.OnBegin, o.OnEnd = t.begin, t.end

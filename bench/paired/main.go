@@ -33,6 +33,7 @@ type settings struct {
 	rabbitDir   string
 	kafkaDir    string
 	lavinPath   string // empty: search PATH
+	natsPath    string
 	perfTest    string
 	out         io.Writer
 
@@ -58,8 +59,8 @@ const usage = `Usage: bench/run.sh [flags] [load or group ...]
        bench/run.sh backlog [flags] [case ...]
        bench/run.sh mixed [flags]
 
-A broker is firemq, base, rabbitmq, mosquitto, lavinmq, kafka or the name of a -build. Ratios of
-loads are relative to the first broker. A name may have these suffixes:
+A broker is firemq, base, rabbitmq, mosquitto, lavinmq, kafka, jetstream or the name of a -build.
+Ratios of loads are relative to the first broker. A name may have these suffixes:
 
   -quorum    quorum queues
   -cluster   three nodes
@@ -69,7 +70,7 @@ loads are relative to the first broker. A name may have these suffixes:
   -unpinned  the broker and the clients share all cores
   -scraped   metrics and the queue list are read every second
   -acls      10,000 Kafka ACLs apply to the clients' user
-  -fsync     Kafka calls fsync before each acknowledgement
+  -fsync     Kafka or JetStream calls fsync before each acknowledgement
 
 `
 
@@ -112,6 +113,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	f.StringVar(&s.kafkaDir, "kafka", ".cache/java-kafka", "directory with the JAR files of Apache Kafka")
 	f.StringVar(&s.perfTest, "perftest", ".cache/perftest", "directory with the JAR files of RabbitMQ PerfTest")
 	f.StringVar(&s.lavinPath, "lavinmq", "", "`executable` of LavinMQ (default: lavinmq in PATH)")
+	f.StringVar(&s.natsPath, "nats", ".cache/bin/nats-server", "`executable` of the NATS server")
 	cores := f.Bool("cores", false, "measure the loads with 1, 2, 4 and more cores for the broker")
 	f.BoolVar(&s.growth, "growth", false, "measure growth cases instead of loads")
 	f.Float64Var(&s.scale, "scale", 1, "`factor` for the sizes and the periods of growth cases, backlog cases and the mixed load, except -quiet")
@@ -240,7 +242,9 @@ func (s *settings) compare(ctx context.Context) (all []sample, err error) {
 func (s *settings) takeTurns(ctx context.Context, l load, brokers []*broker) (samples []sample, err error) {
 	defer func() {
 		for _, b := range brokers {
-			b.endLoad()
+			if err == nil { // an error ends the run, and so the brokers
+				err = b.endLoad(ctx)
+			}
 		}
 	}()
 	for _, b := range brokers {

@@ -51,8 +51,8 @@ var errStalled = errors.New("no message was delivered")
 // errLeaderChanged marks a turn whose clients were not on the intended node throughout.
 var errLeaderChanged = errors.New("the leader changed")
 
-// take finds the leader of a FireMQ cluster before and after the load. The queues of a peer are
-// new in each turn, and so are their leaders.
+// take finds the leader of a FireMQ cluster before and after the load. A peer has a leader for each
+// queue, which the load chooses or finds.
 func (t *turn) take(ctx context.Context, l load) error {
 	b := t.broker
 	if !b.cluster || !t.isFireMQ(b.name) {
