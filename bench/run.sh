@@ -12,7 +12,9 @@
 #   bench/run.sh backlog [CASE...]    backlogs on a simulated cloud volume; needs root, or -dir DIR
 #   bench/run.sh backlog -publish     the default or the named cases; rewrites their rows in BENCHMARKS.md
 #   bench/run.sh mixed [FLAG...]      ten minutes of mixed load per broker, on that volume
-#   bench/run.sh mixed -publish       the same; rewrites its table and its plot
+#   bench/run.sh mixed -publish       the same; rewrites the columns and the plots of all or the -brokers
+#   bench/run.sh ratios [CASE...]     the costs of replication and of bulk load, beside BASE; needs root
+#   bench/run.sh ratios -publish      all or the named ratio cases; rewrites their rows in BENCHMARKS.md
 #   bench/run.sh tables               rewrites the documents from bench/results
 #   bench/run.sh profile [SECONDS]    CPU and lock shares by component, into .cache/profile.csv
 #
@@ -48,6 +50,10 @@ mixed)
 	shift
 	set -- -mixed -brokers "firemq-quorum,rabbitmq-quorum,firemq-cluster,rabbitmq-cluster${BASE:+,base-quorum}" "$@"
 	;;
+ratios)
+	shift
+	set -- -ratios "$@"
+	;;
 tables) set -- -tables ;;
 serial)
 	go build -o "$dir" ./bench/profile
@@ -63,10 +69,11 @@ profile)
 esac
 
 if [ -n "${BASE:-}" ]; then
+	base=$dir/firemq-$(git rev-parse --short=8 "$BASE^{commit}") # published tables state this name
 	mkdir "$dir/source"
 	git archive --output "$dir/source.tar" "$BASE"
-	(cd "$dir/source" && tar -xf ../source.tar && go build -buildvcs=false -o "$dir/base" ./cmd/firemq)
-	set -- -build "base=$dir/base" "$@"
+	(cd "$dir/source" && tar -xf ../source.tar && go build -buildvcs=false -o "$base" ./cmd/firemq)
+	set -- -build "base=$base" "$@"
 fi
 "$dir/paired" -build "firemq=$dir/firemq" -rabbitmq "${FIREMQ_RABBITMQ_DIR:-.cache/rabbitmq-4.3}" \
 	-kafka "${FIREMQ_KAFKA_DIR:-.cache/java-kafka}" -lavinmq "${FIREMQ_LAVINMQ:-}" "$@"

@@ -6,19 +6,19 @@ LIMIT        = 1.5
 
 .PHONY: bench bench-mixed bench-compare bench-growth bench-storm bench-federation scale bench-gate bench-allocs profile
 .PHONY: bench-backlog bench-bucket bench-compression bench-tiered bench-trash pressure cluster-scale
-.PHONY: bench-all bench-serial bench-disk bench-actions bench-large-bucket
+.PHONY: bench-all bench-serial bench-disk bench-actions bench-large-bucket bench-ratios
 
 bench-mixed bench-compare bench-backlog bench-federation bench-storm: export FIREMQ_RABBITMQ_DIR := $(CURDIR)/.cache/rabbitmq-4.3
 
-# The runs behind BENCHMARKS.md. The first four rewrite their tables, and the others only print figures.
-PARTS = compare mixed backlog growth storm tiered bucket compression federation actions trash serial
+# The runs behind BENCHMARKS.md. The first five rewrite their tables, and the others only print figures.
+PARTS = compare mixed backlog growth ratios storm tiered bucket compression federation actions trash serial
 
 ## Benchmark: All of BENCHMARKS.md in one run, or some PARTS; saves each output in .cache/bench (needs root)
 bench-all:
 	@mkdir -p .cache/bench; failed=; \
 	for part in $(PARTS); do \
 		echo "=== $$part (at $$(date +%T))"; \
-		$(MAKE) bench-$$part >.cache/bench/$$part.log 2>&1 || failed="$$failed $$part"; \
+		$(MAKE) bench-$$part PUBLISH=1 >.cache/bench/$$part.log 2>&1 || failed="$$failed $$part"; \
 	done; \
 	test -z "$$failed" || { echo "these parts failed:$$failed; see their logs in .cache/bench"; exit 1; }
 
@@ -31,8 +31,12 @@ bench-mixed: oracle-next-deps
 	bench/run.sh mixed -publish
 
 ## Benchmark: The run of bench/run.sh that rewrites the comparisons in BENCHMARKS.md
-bench-compare: oracle-next-deps mosquitto perftest kafka
+bench-compare: oracle-next-deps mosquitto perftest kafka nats
 	bench/run.sh $(SECONDS_EACH) $(RUNS)
+
+## Benchmark: Costs of replication and bulk load beside release PREVIOUS, or some CASES; PUBLISH=1 rewrites their table (needs root)
+bench-ratios: nats .cache/bin/firemq-$(PREVIOUS)
+	bench/run.sh ratios -build base=.cache/bin/firemq-$(PREVIOUS) $(if $(PUBLISH),-publish) $(CASES)
 
 ## Benchmark: Backlogs on a simulated cloud volume; rewrites that table of BENCHMARKS.md (needs root)
 bench-backlog: oracle-next-deps

@@ -45,6 +45,15 @@ func readSamples(file string) (samples []sample, err error) {
 	return samples, err
 }
 
+// readRatios returns no samples if none have been published.
+func readRatios(file string) (ratioResults, error) {
+	samples, err := readSamples(file)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil, nil
+	}
+	return samples, err
+}
+
 func writeGrowth(file string, samples growthResults) error {
 	var rows []row
 	for _, s := range samples {

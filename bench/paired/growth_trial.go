@@ -67,8 +67,12 @@ func (t *trial) unique(prefix string) string {
 
 // dial connects to the broker until the end of the trial.
 func (t *trial) dial(d net.Dialer, p port) (net.Conn, error) {
+	return t.dialAddress(d, t.broker.address(p))
+}
+
+func (t *trial) dialAddress(d net.Dialer, address string) (net.Conn, error) {
 	d.KeepAlive = -1
-	c, err := d.DialContext(t.ctx, "tcp", t.broker.address(p))
+	c, err := d.DialContext(t.ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}

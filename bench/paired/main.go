@@ -58,6 +58,7 @@ const usage = `Usage: bench/run.sh [flags] [load or group ...]
        bench/run.sh growth [flags] [case or fixture ...]
        bench/run.sh backlog [flags] [case ...]
        bench/run.sh mixed [flags]
+       bench/run.sh ratios [flags] [case ...]
 
 A broker is firemq, base, rabbitmq, mosquitto, lavinmq, kafka, jetstream or the name of a -build.
 Ratios of loads are relative to the first broker. A name may have these suffixes:
@@ -118,23 +119,24 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	f.BoolVar(&s.growth, "growth", false, "measure growth cases instead of loads")
 	f.Float64Var(&s.scale, "scale", 1, "`factor` for the sizes and the periods of growth cases, backlog cases and the mixed load, except -quiet")
 	backlog := f.Bool("backlog", false, "measure backlog cases instead of loads")
-	f.StringVar(&s.userDir, "dir", "", "run backlog cases or the mixed load in this `directory` instead of on simulated volumes, which need root")
+	f.StringVar(&s.userDir, "dir", "", "keep the data in this `directory` instead of on simulated volumes, which need root")
 	f.IntVar(&s.volumeSpeed, "volume-speed", 0, fmt.Sprintf("`MiB/s` of a simulated volume (default %d); lower it if the cores limit a cluster", diskBytesPerSecond/mebibyte))
 	f.DurationVar(&s.volumeLatency, "volume-latency", 0, fmt.Sprintf("time of each request to a simulated volume (default %v)", diskLatency))
 	f.DurationVar(&s.roundTrip, "round-trip", defaultRoundTrip, "round-trip time between the nodes of a delayed cluster")
 	f.DurationVar(&s.quiet, "quiet", time.Minute, "time without traffic before a settled backlog is drained")
+	ratios := f.Bool("ratios", false, "measure ratio cases instead of loads; each has its own default rounds, warm-up and turn")
 	mixed := f.Bool("mixed", false, "measure the sustained mixed load")
 	f.Float64Var(&s.rate, "rate", 0, fmt.Sprintf("`messages` per second of the mixed load before its steps (default %d, or %d on a cluster)", singleNodeRate, clusterRate))
 	output := f.String("output", ".cache", "`directory` for the samples and the plot of the mixed load, without -publish")
 	f.IntVar(&s.repeats, "repeats", 3, "repetitions of each growth measurement; one that takes over a second gets fewer")
 	probed := f.String("probe", "", "run as the probe of a growth or backlog case, against this `address`")
 	delayed := f.String("delay", "", "run as the proxy of a delayed cluster, for these comma-separated `ports`")
-	publish := f.Bool("publish", false, "run the published comparison, or the growth cases, backlog cases or mixed load, and rewrite the tables")
+	publish := f.Bool("publish", false, "run the published comparison, or the growth cases, backlog cases, ratio cases or mixed load, and rewrite the tables")
 	tables := f.Bool("tables", false, "only rewrite the published tables from "+resultsDir)
 	f.Usage = func() {
 		fmt.Fprint(f.Output(), usage)
 		f.PrintDefaults()
-		fmt.Fprint(f.Output(), "\n", describeLoads(), "\n", describeFixtures(), "\n", describeBacklogCases())
+		fmt.Fprint(f.Output(), "\n", describeLoads(), "\n", describeFixtures(), "\n", describeBacklogCases(), "\n", describeRatioCases())
 		fmt.Fprintln(f.Output(), "\nTables of -publish:", strings.Join(publishedTables(), ", "))
 	}
 	if err := f.Parse(args); err != nil {
@@ -168,7 +170,12 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	case *mixed && *publish:
 		return s.publishMixed(ctx)
 	case *mixed:
-		return s.saveMixed(ctx, *output)
+		return s.saveMixed(ctx, *output, nil)
+	case *ratios && *publish:
+		return s.publishRatios(ctx, f.Args(), s.explicitTiming(f))
+	case *ratios:
+		_, err := s.measureRatios(ctx, f.Args(), s.explicitTiming(f))
+		return err
 	case *backlog && *publish:
 		return s.publishBacklogs(ctx, f.Args())
 	case *backlog:
@@ -201,6 +208,21 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	}
 	samples, err := s.compare(ctx)
 	return errors.Join(err, s.checkLimit(samples))
+}
+
+// explicitTiming has zero for each flag that is not on the command line.
+func (s *settings) explicitTiming(f *flag.FlagSet) (t timing) {
+	f.Visit(func(set *flag.Flag) {
+		switch set.Name {
+		case "rounds":
+			t.rounds = s.rounds
+		case "warmup":
+			t.warmup = s.warmup
+		case "turn":
+			t.turn = s.turn
+		}
+	})
+	return t
 }
 
 // compare runs every load on the brokers that support it, and prints a table for each.

@@ -109,7 +109,7 @@ func runMixed(t *backlogTrial) (samples mixedResults, err error) {
 }
 
 func (r *mixedRun) prepareQueues(ctx context.Context) error {
-	ch, err := r.amqp091Channel(ctx)
+	ch, err := r.amqp091Channel(ctx, r.broker.leader)
 	if err != nil {
 		return err
 	}
@@ -178,7 +178,13 @@ func (r *mixedRun) runOutage(ctx context.Context, disconnect func()) error {
 	if err != nil {
 		return err
 	}
-	if err := cmp.Or(evict(r.leaderDir()), sleep(ctx, outage.end-r.now())); err != nil {
+	// RabbitMQ delivers from the replica on the consumer's node, so each node must be cold.
+	for node := range r.broker.nodes() {
+		if err := evict(r.broker.dataDir(node)); err != nil {
+			return err
+		}
+	}
+	if err := sleep(ctx, outage.end-r.now()); err != nil {
 		return err
 	}
 	for _, a := range r.apps {

@@ -57,6 +57,8 @@ type app struct {
 	stops       bool          // its consumers are disconnected during the outage
 	unconfirmed chan struct{} // holds a slot for each such message
 
+	publisherNode, consumerNode int
+
 	mu        sync.Mutex
 	delivered []bool // guarded by mu; by sequence number
 }
@@ -66,6 +68,11 @@ func newApp(r *mixedRun, index int) *app {
 	if index < 2 {
 		a.library = goAMQPLibrary
 	}
+	// The first nine applications have each combination of nodes, as a load balancer would produce.
+	// Counting from the leader gives each run the same distribution.
+	nodes := r.broker.nodes()
+	a.publisherNode = (r.broker.leader + index) % nodes
+	a.consumerNode = (r.broker.leader + index + index/nodes + 1) % nodes
 	a.unconfirmed = make(chan struct{}, appWindow)
 	for i := range queuesPerApp {
 		a.queues = append(a.queues, fmt.Sprintf("app%d.%d", index, i))

@@ -26,8 +26,8 @@ var (
 	goAMQPLibrary  = library{goAMQPPublisher, goAMQPConsumers}
 )
 
-func (r *mixedRun) connect(ctx context.Context) (net.Conn, error) {
-	socket, err := r.dial(net.Dialer{}, amqpPort)
+func (r *mixedRun) connect(ctx context.Context, node int) (net.Conn, error) {
+	socket, err := r.dialAddress(net.Dialer{}, r.broker.nodeAddress(node, amqpPort))
 	if err == nil {
 		context.AfterFunc(ctx, func() { socket.Close() })
 	}
@@ -45,10 +45,10 @@ func (r *mixedRun) repeatUntil(ctx context.Context, f func() error) {
 	})
 }
 
-func (r *mixedRun) amqp091Channel(ctx context.Context) (*amqp.Channel, error) {
-	conn, err := amqp.DialConfig("amqp://"+r.broker.address(amqpPort), amqp.Config{
+func (r *mixedRun) amqp091Channel(ctx context.Context, node int) (*amqp.Channel, error) {
+	conn, err := amqp.DialConfig("amqp://"+r.broker.nodeAddress(node, amqpPort), amqp.Config{
 		Heartbeat: patience, // an overloaded broker must show as latency, and not end the run
-		Dial:      func(string, string) (net.Conn, error) { return r.connect(ctx) },
+		Dial:      func(string, string) (net.Conn, error) { return r.connect(ctx, node) },
 	})
 	if err != nil {
 		return nil, err
@@ -57,7 +57,7 @@ func (r *mixedRun) amqp091Channel(ctx context.Context) (*amqp.Channel, error) {
 }
 
 func amqp091Publisher(ctx context.Context, a *app) (sendFunc, error) {
-	ch, err := a.amqp091Channel(ctx)
+	ch, err := a.amqp091Channel(ctx, a.publisherNode)
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func amqp091Publisher(ctx context.Context, a *app) (sendFunc, error) {
 }
 
 func amqp091Consumers(ctx context.Context, a *app) error {
-	ch, err := a.amqp091Channel(ctx)
+	ch, err := a.amqp091Channel(ctx, a.consumerNode)
 	if err == nil {
 		err = ch.Qos(appPrefetch, 0, false)
 	}
@@ -101,8 +101,8 @@ func amqp091Consumers(ctx context.Context, a *app) error {
 	return nil
 }
 
-func (r *mixedRun) goAMQPSession(ctx context.Context) (*goamqp.Session, error) {
-	socket, err := r.connect(ctx)
+func (r *mixedRun) goAMQPSession(ctx context.Context, node int) (*goamqp.Session, error) {
+	socket, err := r.connect(ctx, node)
 	if err != nil {
 		return nil, err
 	}
@@ -116,7 +116,7 @@ func (r *mixedRun) goAMQPSession(ctx context.Context) (*goamqp.Session, error) {
 }
 
 func goAMQPPublisher(ctx context.Context, a *app) (sendFunc, error) {
-	session, err := a.goAMQPSession(ctx)
+	session, err := a.goAMQPSession(ctx, a.publisherNode)
 	if err != nil {
 		return nil, err
 	}
@@ -147,7 +147,7 @@ func goAMQPPublisher(ctx context.Context, a *app) (sendFunc, error) {
 }
 
 func goAMQPConsumers(ctx context.Context, a *app) error {
-	session, err := a.goAMQPSession(ctx)
+	session, err := a.goAMQPSession(ctx, a.consumerNode)
 	if err != nil {
 		return err
 	}

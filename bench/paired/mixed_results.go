@@ -51,6 +51,18 @@ func (r mixedResults) brokers() (names []string) {
 	return slices.Compact(names)
 }
 
+// replace substitutes the samples of the brokers in fresh, and keeps the order of the columns.
+func (r mixedResults) replace(fresh mixedResults) mixedResults {
+	order := append(r.brokers(), fresh.brokers()...)
+	r = replaceCases(r, fresh, func(s mixedSample) string { return s.broker })
+	slices.SortStableFunc(r, func(a, b mixedSample) int {
+		return slices.Index(order, a.broker) - slices.Index(order, b.broker)
+	})
+	return r
+}
+
+func mixedTitle(broker string) string { return cmp.Or(mixedTitles[broker], broker) }
+
 func (r mixedResults) only(broker, name string) mixedResults {
 	return slices.DeleteFunc(slices.Clone(r), func(s mixedSample) bool { return s.broker != broker || s.name != name })
 }
@@ -106,7 +118,7 @@ func (r mixedResults) table() string {
 	}
 	rows := [][]string{{"Figure"}}
 	for _, b := range r.brokers() {
-		rows[0] = append(rows[0], cmp.Or(mixedTitles[b], b))
+		rows[0] = append(rows[0], mixedTitle(b))
 	}
 	for _, f := range []struct {
 		title, samples string
@@ -148,7 +160,7 @@ func (r mixedResults) plot() string {
 	chart := func(title, unit string, g gauge) plot.Lines {
 		c := plot.Lines{Title: title, X: "minutes", Y: unit}
 		for _, b := range r.brokers() {
-			line := plot.Line{Name: cmp.Or(mixedTitles[b], b)}
+			line := plot.Line{Name: mixedTitle(b)}
 			for _, s := range r.only(b, seriesRow) {
 				line.X = append(line.X, float64(s.second)/60)
 				line.Y = append(line.Y, s.values[g])

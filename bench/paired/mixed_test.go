@@ -4,6 +4,7 @@ package main
 
 import (
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -72,6 +73,27 @@ func TestAppDetectsWrongDeliveries(t *testing.T) {
 		if (failure != nil) != c.fails || r.meter.waiting() != c.waiting {
 			t.Errorf("%s: %d waiting, error %v", name, r.meter.waiting(), failure)
 		}
+	}
+}
+
+func TestAppsAreSpreadOverTheNodes(t *testing.T) {
+	r := &mixedRun{backlogTrial: &backlogTrial{trial: &trial{broker: &broker{cluster: true, leader: 2}}}}
+	var connections [clusterSize]int
+	for i := range appCount {
+		a := newApp(r, i)
+		connections[a.publisherNode]++
+		connections[a.consumerNode]++
+	}
+	if connections != [clusterSize]int{7, 6, 7} {
+		t.Errorf("connections by node: %v", connections)
+	}
+}
+
+func TestMixedReplaceKeepsOtherBrokersInTheirColumns(t *testing.T) {
+	old := mixedResults{{broker: "a", second: 1}, {broker: "a", second: 2}, {broker: "b", second: 3}}
+	got := old.replace(mixedResults{{broker: "c", second: 4}, {broker: "a", second: 5}})
+	if want := (mixedResults{{broker: "a", second: 5}, {broker: "b", second: 3}, {broker: "c", second: 4}}); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
 

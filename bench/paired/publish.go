@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,6 +32,9 @@ const (
 	mixedFile        = "mixed.csv"
 	mixedMachineFile = "mixed-machine.txt"
 	mixedPlotFile    = "mixed.svg"
+
+	ratiosFile        = "ratios.csv"
+	ratiosMachineFile = "ratios-machine.txt"
 )
 
 // comparison is a run of FireMQ, which is the first broker, beside its peers.
@@ -50,9 +54,15 @@ var published = []comparison{
 	{"streams", "firemq rabbitmq", "streams", ""},
 	{"kafka", "firemq kafka kafka-fsync", "kafka", ""},
 	{"shovel", "firemq rabbitmq lavinmq", "shovel", ""},
-	{"cluster", "firemq-cluster rabbitmq-cluster", "window-1 window-1000 paced-200", ""},
+	{"cluster", "firemq-cluster rabbitmq-cluster jetstream-cluster-fsync jetstream-cluster",
+		"window-1 window-1000 paced-200 20kb pairs-40 paced-2000", ""},
+	{"cluster", "firemq-follower rabbitmq-follower jetstream-follower-fsync jetstream-follower",
+		"window-1 window-1000 20kb pairs-40 paced-2000", ", clients on a follower"},
 	{"cluster", "firemq-delayed rabbitmq-delayed", "window-1 window-1000", ", 1 ms between nodes"},
 }
+
+// maxRounds shortens the tables that have many brokers and loads.
+var maxRounds = map[string]int{"cluster": 5}
 
 func publishedTables() (tables []string) {
 	for _, c := range published {
@@ -94,12 +104,16 @@ func (s *settings) publish(ctx context.Context, tables []string) error {
 		return err
 	}
 	// This comes first, because the commit can change meanwhile.
-	machine, err := describeMachine(fmt.Sprintf("in %d rounds of %v", s.rounds, s.turn))
+	const method = "METHOD"
+	machine, err := describeMachine(method)
 	if err != nil {
 		return err
 	}
 	for _, table := range tables {
-		if err := s.publishTable(ctx, table, machine, lavinVersion); err != nil {
+		run := *s
+		run.rounds = min(s.rounds, cmp.Or(maxRounds[table], s.rounds))
+		machine := strings.Replace(machine, method, fmt.Sprintf("in %d rounds of %v", run.rounds, run.turn), 1)
+		if err := run.publishTable(ctx, table, machine, lavinVersion); err != nil {
 			return err
 		}
 	}
@@ -213,34 +227,37 @@ func (s *settings) publishBacklogs(ctx context.Context, names []string) error {
 		rewriteDocuments("."))
 }
 
-// saveMixed runs the mixed load, and writes its samples and its plot into dir.
-func (s *settings) saveMixed(ctx context.Context, dir string) error {
+// saveMixed runs the mixed load, and writes its samples and its plot into dir. It also writes the
+// old samples of the brokers that it does not measure, or that fail.
+func (s *settings) saveMixed(ctx context.Context, dir string, old mixedResults) error {
 	machine, err := describeMachine("in one run") // first, because the commit can change meanwhile
 	if err != nil {
 		return err
 	}
 	machine, _, _ = strings.Cut(machine, "\n") // the rest describes the machine's own disk
-	all, err := s.measureMixed(ctx)
-	if len(all) == 0 {
+	fresh, err := s.measureMixed(ctx)
+	if len(fresh) == 0 {
 		return err
 	}
+	all := old.replace(fresh)
 	fmt.Fprintln(s.out, "\nPlot:", filepath.Join(dir, mixedPlotFile))
 	return errors.Join(
 		err,
 		os.MkdirAll(dir, 0o755),
 		writeMixed(filepath.Join(dir, mixedFile), all),
 		os.WriteFile(filepath.Join(dir, mixedPlotFile), []byte(all.plot()), 0o644),
-		os.WriteFile(filepath.Join(dir, mixedMachineFile), []byte(machine+"\n"), 0o644))
+		updateOrigins(filepath.Join(dir, mixedMachineFile), fresh.brokers(), machine))
 }
 
 func (s *settings) publishMixed(ctx context.Context) error {
 	if s.userDir != "" || s.scale != 1 {
 		return errors.New("-publish describes ten minutes on the simulated volume, so it takes no -dir and no -scale")
 	}
-	if err := s.saveMixed(ctx, resultsDir); err != nil {
+	old, err := readMixed(filepath.Join(resultsDir, mixedFile))
+	if err != nil {
 		return err
 	}
-	return rewriteDocuments(".")
+	return errors.Join(s.saveMixed(ctx, resultsDir, old), rewriteDocuments("."))
 }
 
 func describeMachine(method string) (string, error) {

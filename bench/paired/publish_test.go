@@ -65,3 +65,33 @@ func TestPublishChecksItsArgumentsFirst(t *testing.T) {
 		}
 	}
 }
+
+func TestClusterRowsHaveAllColumns(t *testing.T) {
+	var r results
+	for _, c := range comparisonsOf("cluster") {
+		r = append(r, twoRounds("window-1", 1, strings.Fields(c.brokers)...)...)
+	}
+	lines := slices.Collect(strings.Lines(r.table("cluster")))
+	if len(lines) != 5 || !strings.Contains(lines[0], "| JetStream with fsync | JetStream |") {
+		t.Errorf("table: %q", lines)
+	}
+	for _, line := range lines {
+		if strings.Count(line, "|") != strings.Count(lines[0], "|") {
+			t.Errorf("this row does not match the header: %s", line)
+		}
+	}
+}
+
+func TestOriginsStateTheLatestRunOfEachPart(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "origins")
+	for _, c := range []struct{ names, run, want string }{
+		{"a b c", "First.", "First.\n"},
+		{"b", "Second.", "- A and C: First.\n- B: Second.\n"},
+		{"a c", "Third.", "- A and C: Third.\n- B: Second.\n"},
+	} {
+		err := updateOrigins(file, strings.Fields(c.names), c.run)
+		if got := readOrigins(file).describe([]string{"a", "b", "c"}, strings.ToUpper); err != nil || got != c.want {
+			t.Errorf("got %q, want %q: %v", got, c.want, err)
+		}
+	}
+}

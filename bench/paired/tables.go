@@ -15,7 +15,11 @@ var brokerTitles = map[string]string{
 	"firemq": "FireMQ", "firemq-cluster": "FireMQ", "mosquitto": "mosquitto", "lavinmq": "LavinMQ",
 	"rabbitmq": "RabbitMQ", "rabbitmq-quorum": "RabbitMQ quorum", "rabbitmq-cluster": "RabbitMQ cluster",
 	"rabbitmq-delayed": "RabbitMQ cluster", "kafka": "Kafka", "kafka-fsync": "Kafka with fsync",
+	"rabbitmq-follower": "RabbitMQ cluster", "jetstream-cluster": "JetStream", "jetstream-follower": "JetStream",
+	"jetstream-cluster-fsync": "JetStream with fsync", "jetstream-follower-fsync": "JetStream with fsync",
 }
+
+var metricTitles = map[metric]string{cpu: "CPU, µs", rate: "Messages per second", p50: "p50, ms", p99: "p99, ms"}
 
 // results are the samples of the published comparison.
 type results []sample
@@ -43,11 +47,16 @@ func rewriteDocuments(root string) error {
 	if err := os.WriteFile(filepath.Join(root, resultsDir, mixedPlotFile), []byte(mixed.plot()), 0o644); err != nil {
 		return err
 	}
+	ratios, err := readRatios(filepath.Join(root, resultsDir, ratiosFile))
+	if err != nil {
+		return err
+	}
 	r := results(samples)
 	sections := map[string]string{
 		"headline": r.headline(), "wins": r.wins(), "memory": r.memory(),
 		"growth": readText(filepath.Join(root, resultsDir, growthMachineFile)) + "\n" + growth.table("firemq"),
-		"mixed":  readText(filepath.Join(root, resultsDir, mixedMachineFile)) + "\n" + mixed.table(),
+		"mixed":  readOrigins(filepath.Join(root, resultsDir, mixedMachineFile)).describe(mixed.brokers(), mixedTitle) + "\n" + mixed.table(),
+		"ratios": ratios.section(readOrigins(filepath.Join(root, resultsDir, ratiosMachineFile))),
 		"volume": volumeHeadline(mixed, backlogs),
 	}
 	if len(backlogs) > 0 {
@@ -113,9 +122,10 @@ func (r results) measured(c comparison) []string {
 
 func (r results) table(name string) string {
 	comparisons := comparisonsOf(name)
-	rows := [][]string{tableHeader(r.measured(comparisons[0])[1:]...)}
+	peers := r.measured(comparisons[0])[1:]
+	rows := [][]string{tableHeader(peers...)}
 	for _, c := range comparisons {
-		rows = append(rows, r.rows(c)...)
+		rows = append(rows, r.rows(c, len(peers))...)
 	}
 	return markdown(rows)
 }
@@ -128,8 +138,8 @@ func tableHeader(peers ...string) []string {
 	return append(header, "Kernel, µs", "Messages per second", "p50, ms")
 }
 
-// rows has the loads that FireMQ has run.
-func (r results) rows(c comparison) (rows [][]string) {
+// rows has the loads that FireMQ has run. A comparison may omit the last peers of its table.
+func (r results) rows(c comparison, peerColumns int) (rows [][]string) {
 	brokers := r.measured(c)
 	own, peers := brokers[0], brokers[1:]
 	for _, l := range c.findLoads() {
@@ -140,6 +150,9 @@ func (r results) rows(c comparison) (rows [][]string) {
 		row := []string{l.title + c.note, fmt.Sprintf("%s ±%.0f%%", number(cost.value, 2), 100*cost.err)}
 		for _, peer := range peers {
 			row = append(row, r.lead(l.name, peer, own))
+		}
+		for range peerColumns - len(peers) {
+			row = append(row, "")
 		}
 		for _, m := range []metric{kernel, rate, p50} {
 			row = append(row, r.medians(l.name, brokers, m))
@@ -202,14 +215,13 @@ func (r results) wins() string {
 }
 
 func (r results) winsOf(load, title, own, peer string) (rows [][]string) {
-	titles := map[metric]string{cpu: "CPU, µs", rate: "Messages per second", p50: "p50, ms", p99: "p99, ms"}
 	for _, m := range []metric{cpu, rate, p50, p99} {
 		worse, better := own, peer
 		if m == rate {
 			worse, better = peer, own
 		}
 		if e := ratio(r, load, worse, better, m); e.value > 1+max(e.err, minWin) {
-			rows = append(rows, []string{title, brokerTitles[peer], titles[m], r.medians(load, []string{own, peer}, m)})
+			rows = append(rows, []string{title, brokerTitles[peer], metricTitles[m], r.medians(load, []string{own, peer}, m)})
 		}
 	}
 	return rows

@@ -1,0 +1,58 @@
+//go:build linux
+
+package main
+
+import (
+	"slices"
+)
+
+// ratioResults are samples that have the name of their case in place of that of the load.
+type ratioResults []sample
+
+func (r ratioResults) has(c ratioCase) bool {
+	return slices.ContainsFunc(r, func(s sample) bool { return s.load == c.name })
+}
+
+func (r ratioResults) cases() (names []string) {
+	for _, c := range ratioCases {
+		if r.has(c) {
+			names = append(names, c.name)
+		}
+	}
+	return names
+}
+
+// table has two columns for each build.
+func (r ratioResults) table(builds []string) string {
+	header := []string{"Case", "Figure", "Ratio", "Medians"}
+	for _, build := range builds[1:] {
+		header = append(header, "Ratio of "+build, "Medians of "+build)
+	}
+	rows := [][]string{header}
+	for _, c := range ratioCases {
+		if !r.has(c) {
+			continue
+		}
+		title := codeSpan(c.name) + ": " + c.title
+		for _, m := range c.figures {
+			row := []string{title, metricTitles[m]}
+			for _, build := range builds {
+				above, below := c.pair(build)
+				row = append(row, ratio(r, c.name, above, below, m).String(), results(r).medians(c.name, []string{above, below}, m))
+			}
+			rows = append(rows, row)
+			title = ""
+		}
+	}
+	return markdown(rows)
+}
+
+// section is empty if no case has been published.
+func (r ratioResults) section(o origins) string {
+	if len(r) == 0 {
+		return ""
+	}
+	return o.describe(r.cases(), codeSpan) + "\n" + r.table(ratioBuilds[:1])
+}
+
+func codeSpan(text string) string { return "`" + text + "`" }
