@@ -124,6 +124,8 @@ type Options struct {
 	Live func(Second)
 	// OnBegin and OnEnd are called just before and just after the measured time; nil: not called.
 	OnBegin, OnEnd func()
+	// OnDrained is called after the last confirm and the last delivery, unless the run has failed.
+	OnDrained func()
 
 	Version string // of the program, for the report
 

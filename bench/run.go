@@ -526,6 +526,9 @@ func (r *run) finish(c *crew, rep *Report) error {
 	c.writers.Wait()
 	if r.failure() == nil {
 		r.drain(r.ctx, rep)
+		if r.o.OnDrained != nil {
+			r.o.OnDrained()
+		}
 	}
 	close(c.done)
 	for _, p := range r.publishers {

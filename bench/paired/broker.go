@@ -75,7 +75,8 @@ type broker struct {
 	oldTopic string // deleted when the next load creates its topic
 	warmups  int    // unrecorded turns of each load, beyond the first
 
-	workQueues []workQueue // of the current JetStream load, from its first turn on
+	sharedQueues int         // of the current AMQP load, if its turns share them
+	workQueues   []workQueue // of the current JetStream load, from its first turn on
 
 	proxy *exec.Cmd // between the nodes of a delayed cluster; its CPU time does not count
 }
@@ -258,7 +259,7 @@ func (b *broker) awaitPorts(ctx context.Context, list ...port) error {
 
 func (b *broker) endLoad(ctx context.Context) error {
 	b.topic = ""
-	return b.deleteWorkQueues(ctx)
+	return errors.Join(b.deleteSharedQueues(), b.deleteWorkQueues(ctx))
 }
 
 // detachLeader hands the leader of a FireMQ cluster to the caller, and directs clients to another node.

@@ -24,8 +24,11 @@ var jetStreamLoads = []string{
 	"paced", "paced-20", "paced-200", "paced-1000", "paced-2000", "paced-6000",
 }
 
-// defaultWindow is the load generator's default for the window and the prefetch.
-const defaultWindow = 1000
+// These values are the load generator's.
+const (
+	defaultWindow = 1000 // also the default prefetch
+	drainPoll     = 2 * time.Millisecond
+)
 
 // jetStreamTurn is the state that the clients of one turn share.
 type jetStreamTurn struct {
@@ -34,9 +37,8 @@ type jetStreamTurn struct {
 	start   time.Time // send times count from it
 	stopped atomic.Bool
 
-	mu        sync.Mutex // guards the rest
-	measuring bool
-	latencies latencies
+	mu        sync.Mutex
+	latencies latencies // guarded by mu
 }
 
 // jetStreamPair is the publisher and the consumer of a queue. A body starts with its send time and
@@ -50,7 +52,7 @@ type jetStreamPair struct {
 	closers         []func()
 }
 
-// runJetStream takes a turn at one of jetStreamLoads.
+// runJetStream takes a turn at one of jetStreamLoads, and measures it as runWholeTurn does.
 func runJetStream(ctx context.Context, t *turn, o bench.Options) error {
 	o.Queues = cmp.Or(o.Queues, 1)
 	o.Size = cmp.Or(o.Size, bodySize)
@@ -78,6 +80,7 @@ func (j *jetStreamTurn) run(ctx context.Context, t *turn, leaders []int) error {
 		pairs = append(pairs, p)
 	}
 	var publishers sync.WaitGroup
+	t.begin()
 	began := time.Now()
 	for i, p := range pairs {
 		publishers.Go(func() {
@@ -86,37 +89,24 @@ func (j *jetStreamTurn) run(ctx context.Context, t *turn, leaders []int) error {
 			}
 		})
 	}
-	err := j.measure(ctx, t)
+	err := sleep(ctx, t.warmup+t.turn)
 	j.stopped.Store(true)
 	publishers.Wait()
 	for _, p := range pairs {
-		err = cmp.Or(err, t.broker.await(ctx, p.checkDrained))
+		for err == nil && p.checkDrained() != nil {
+			err = sleep(ctx, drainPoll)
+		}
+		if err != nil {
+			return errors.Join(err, p.checkDrained())
+		}
 	}
-	if cause := context.Cause(ctx); cause != err {
-		return errors.Join(cause, err)
-	}
-	return err
-}
-
-func (j *jetStreamTurn) measure(ctx context.Context, t *turn) error {
-	if err := sleep(ctx, t.warmup); err != nil {
-		return err
-	}
-	t.begin()
-	j.setMeasuring(true)
-	err := sleep(ctx, t.turn)
-	j.setMeasuring(false)
 	t.end()
+	j.mu.Lock()
+	defer j.mu.Unlock()
 	t.messages = float64(j.latencies.histogram.TotalCount())
 	t.p50 = j.latencies.percentile(50)
 	t.p99 = j.latencies.p99()
-	return err
-}
-
-func (j *jetStreamTurn) setMeasuring(on bool) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	j.measuring = on
+	return context.Cause(ctx)
 }
 
 func (p *jetStreamPair) connect(ctx context.Context, b *broker, node int) (err error) {
@@ -199,12 +189,10 @@ func (p *jetStreamPair) receive(body []byte) error {
 	if next := p.delivered.Load() + 1; sequence != next {
 		return fmt.Errorf("received message %d instead of %d", sequence, next)
 	}
-	p.delivered.Store(sequence)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.measuring {
-		p.latencies.record(time.Since(p.start)-time.Duration(binary.BigEndian.Uint64(body)), 0)
-	}
+	p.latencies.record(time.Since(p.start)-time.Duration(binary.BigEndian.Uint64(body)), 0)
+	p.delivered.Store(sequence)
 	return nil
 }
 

@@ -54,8 +54,8 @@ func TestJetStreamRuns(t *testing.T) {
 	if _, err := os.Stat(server); err != nil {
 		t.Skip("nats-server is not installed: run make nats")
 	}
-	out, err := buildPaired(t)("-nats", server, "-brokers", "jetstream-follower-fsync", "window-1", "paced-1000")
-	if err != nil || strings.Count(out, "±") != 2 {
+	out, err := buildPaired(t)("-nats", server, "-brokers", "firemq-follower,jetstream-follower-fsync", "window-1", "paced-1000")
+	if err != nil || strings.Count(out, "jetstream-follower-fsync  ") != 2 {
 		t.Errorf("%v: %s", err, out)
 	}
 }

@@ -140,6 +140,9 @@ func generate(p port, o bench.Options) func(context.Context, *turn) error {
 		if t.broker.jetStream {
 			return runJetStream(ctx, t, o)
 		}
+		if t.wholeTurns {
+			return runWholeTurn(ctx, t, t.options(p, o))
+		}
 		report, err := bench.Run(ctx, t.options(p, o))
 		if err != nil {
 			return err
@@ -148,6 +151,32 @@ func generate(p port, o bench.Options) func(context.Context, *turn) error {
 		t.setLatency(report.Latency)
 		return report.Err()
 	}
+}
+
+// runWholeTurn measures from the first publish to the last delivery. The cluster of a peer can take
+// longer than a turn to deliver a message, and a fixed interval would then charge it for many more
+// publishes than deliveries.
+func runWholeTurn(ctx context.Context, t *turn, o bench.Options) error {
+	if t.broker.cluster && o.Queues > 1 && o.ExchangeType == "" {
+		if err := t.broker.prepareSharedQueues(o.Queues); err != nil {
+			return err
+		}
+		o.QueueName = sharedQueueFormat
+		o.QueueArguments = nil
+		o.Predeclared = true
+	}
+	o.Patience = patience
+	o.Duration += o.Warmup
+	o.Warmup = 0
+	o.OnEnd = nil
+	o.OnDrained = t.end
+	report, err := bench.Run(ctx, o)
+	if err != nil {
+		return err
+	}
+	t.messages = float64(report.Consumed)
+	t.setLatency(report.Latency)
+	return report.Err()
 }
 
 // options adds the broker and the times of the turn to the options of a load.

@@ -37,6 +37,8 @@ type settings struct {
 	perfTest    string
 	out         io.Writer
 
+	wholeTurns bool // the comparison includes the cluster of a peer; see runWholeTurn
+
 	growth  bool
 	scale   float64
 	repeats int
@@ -240,6 +242,7 @@ func (s *settings) compare(ctx context.Context) (all []sample, err error) {
 		}
 		brokers = append(brokers, b)
 	}
+	s.wholeTurns = slices.ContainsFunc(brokers, func(b *broker) bool { return b.cluster && !s.isFireMQ(b.name) })
 	for _, b := range brokers {
 		if err := s.reportDelay(ctx, b); err != nil {
 			return nil, fmt.Errorf("measure the delay of %s: %w", b.name, err)
