@@ -65,9 +65,17 @@ const batchSteps = 2
 
 // proposeQueued proposes p together with the changes that wait behind it.
 func (c *core) proposeQueued(p proposal, queue <-chan proposal) {
-	c.propose(p)
-	for size := len(p.entry); size < batchSteps*c.tailStep && len(queue) > 0; size += len(p.entry) {
+	batch := append(make([]proposal, 0, 8), p)
+	bytes := len(p.entry) // of batch
+	for size := bytes; size < batchSteps*c.tailStep && len(queue) > 0; size += len(p.entry) {
 		p = <-queue
-		c.propose(p)
+		// Raft sends one message of up to tailStep per call, and the rest only after a response.
+		if bytes+len(p.entry)+entryOverhead*len(batch) > c.tailStep {
+			c.propose(batch...)
+			batch, bytes = batch[:0], 0
+		}
+		batch = append(batch, p)
+		bytes += len(p.entry)
 	}
+	c.propose(batch...)
 }

@@ -211,13 +211,20 @@ func (c *core) checkTerm() {
 	}
 }
 
-// propose appends a change to the log. Raft copies the entry.
-func (c *core) propose(p proposal) {
-	if c.checkTerm(); p.lease != c.lease {
-		p.done <- outcome{err: ErrNotLeader}
-		return
+// propose appends changes to the log. Raft copies the entries. It sends those of one call in one
+// message, which costs a follower one fsync and one response.
+func (c *core) propose(proposals ...proposal) {
+	c.checkTerm()
+	var entries []*pb.Entry
+	for _, p := range proposals {
+		if p.lease != c.lease {
+			p.done <- outcome{err: ErrNotLeader}
+			continue
+		}
+		c.pending = append(c.pending, p)
+		entries = append(entries, &pb.Entry{Data: p.entry})
 	}
-	if c.pending = append(c.pending, p); c.raw.Propose(p.entry) != nil {
+	if len(entries) > 0 && c.raw.Step(&pb.Message{Type: pb.MsgProp.Enum(), From: &c.id, Entries: entries}) != nil {
 		c.revoke() // the broker's memory is now ahead of its files
 	}
 }

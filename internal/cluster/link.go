@@ -17,8 +17,6 @@ import (
 const (
 	reportInterval = 250 * time.Millisecond
 	retryInterval  = 100 * time.Millisecond
-	// fullWrite keeps the encrypted bytes in the cache until the kernel has copied them.
-	fullWrite = 128 << 10
 )
 
 // link is the outgoing connection to one peer. Each report is answered, so a link that is up
@@ -151,7 +149,7 @@ func (n *Node) writeLink(ctx context.Context, l *link, c *peerConn) (err error) 
 // writeQueued sends m together with the messages that wait behind it.
 func (c *peerConn) writeQueued(m *pb.Message, o *outbox) error {
 	err := c.stage(m)
-	for err == nil && len(o.queue) > 0 && c.encrypted+len(c.out) < fullWrite {
+	for err == nil && len(o.queue) > 0 && c.encrypted+len(c.out) < tailStep {
 		err = c.stage(<-o.queue)
 	}
 	return errors.Join(err, c.flush())
