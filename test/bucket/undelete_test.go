@@ -28,6 +28,12 @@ func TestDeletedStreamKeepsItsOffloadedSegments(t *testing.T) {
 	syncPoint(t, b)
 	b.Crash(t)
 	syncPoint(t, b)
+	for _, offset := range []string{"7", "last"} {
+		page := b.API.Call(t, "GET", "/api/trash/%2F/messages?source=events&count=1&offset="+offset, nil)
+		if !strings.Contains(page, `"sequence":`) || strings.Contains(page, `"sequence":0,`) {
+			t.Errorf("the trash ignores the offset %s: %.500s", offset, page)
+		}
+	}
 	if page := b.API.Call(t, "GET", "/api/trash/%2F/messages?source=events&count=1", nil); !strings.Contains(page, `"payload"`) {
 		t.Errorf("the trash shows no offloaded message: %s", page)
 	}
