@@ -15,7 +15,10 @@ const gateRetry = time.Millisecond
 // paceBulk makes a bulk publisher wait for its turn. It has just stored n bytes.
 func (c *Conn) paceBulk(n int64) {
 	b := c.b
-	if b.backlog != nil && c.account.Stored(n, b.store.Committed()) && b.store.Behind() {
+	// The journal writes one large message while it hashes the next, so a commit needs several.
+	const largeMessages = 6
+	limit := min(max(largeMessages*n, b.backlog.Target()), 3*b.backlog.Target())
+	if b.backlog != nil && c.account.Stored(n, b.store.Committed()) && b.store.Pending() > limit {
 		c.account.WaitInTurn(n)
 		if !b.store.Behind() { // otherwise a commit follows, which opens the gate
 			b.done.Signal()

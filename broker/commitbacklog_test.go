@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"bytes"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -18,7 +20,7 @@ func newBacklogNode(t *testing.T, backlog time.Duration) *testNode {
 	n.restart()
 	n.declare(QueueDeclare{Name: "queue", Durable: true})
 	n.declare(QueueDeclare{Name: "transient"})
-	n.stream("stream")
+	n.declare(QueueDeclare{Name: "stream", Durable: true, Args: table.Table{{Name: "x-queue-type", Value: table.StringValue("stream")}}})
 	n.commit()
 	return n
 }
@@ -88,15 +90,17 @@ func TestDeadLettersKeepToTheBacklogTarget(t *testing.T) {
 	n.syncs.Shut()
 	n.clock.Add(2000)
 	must.Eventually(t, "a writer of dead letters waits for the disk", func() bool {
+		n.clock.Add(roomRetry.Milliseconds())
 		n.b.timers.fire()
 		stacks := make([]byte, 1<<20)
-		return bytes.Contains(stacks[:runtime.Stack(stacks, true)], []byte("(*Pacer).Wrote")) && n.b.store.Behind()
+		return bytes.Contains(stacks[:runtime.Stack(stacks, true)], []byte("(*Pacer).Wait")) && n.b.store.Behind()
 	})
 	if pending := n.b.store.Pending(); pending > 3*n.b.backlog.Target() {
 		t.Errorf("%d bytes are pending", pending)
 	}
 	n.syncs.Open()
 	must.Eventually(t, "all dead letters", func() bool {
+		n.clock.Add(roomRetry.Milliseconds())
 		n.b.timers.fire()
 		return counts(n.b, "queue").Ready == messages
 	})

@@ -87,13 +87,12 @@ func (g *burial) pop() (d deadItem) {
 	return d
 }
 
-// burySome publishes dead letters of g until it reaches limit or a step of the backlog. It returns
-// their size.
-func (t *turn) burySome(g *burial, limit int) (bytes int64) {
+// burySome publishes dead letters of g until it reaches limit or a step of the backlog.
+func (t *turn) burySome(g *burial, limit int) {
 	// A drop costs about as much as the enqueue that caused it, so a turn can afford all of its own.
 	// Leaving them to upkeep would let a wide fanout into full queues build an unbounded backlog.
 	drops, enqueues := 4*flow.TurnBudget, t.enqueues+flow.TurnBudget
-	for step := t.b.backlog.Step(); limit > 0 && drops > 0 && bytes < step && t.enqueues < enqueues && !g.done(); drops-- {
+	for bytes, step := int64(0), t.b.backlog.Step(); limit > 0 && drops > 0 && bytes < step && t.enqueues < enqueues && !g.done(); drops-- {
 		d := g.pop()
 		if d.lettered() {
 			limit--
@@ -109,7 +108,6 @@ func (t *turn) burySome(g *burial, limit int) (bytes int64) {
 		clear(t.dead)
 		t.dead = t.dead[:0]
 	}
-	return bytes
 }
 
 // forward publishes and settles a dead letter, or retains it if loading it gave an error.
@@ -121,6 +119,7 @@ func (t *turn) forward(d *deadItem, err error) {
 			err = t.deadLetter(d, &s.Settings)
 		}
 		t.b.pager.grew(int64(d.Entry.Size) + messageCost)
+		t.b.upkeep.deadLetters.Add(int64(d.Entry.Size) + messageCost)
 	} else if err == nil { // a policy has removed the exchange during the read
 		err = t.drop(d)
 	}

@@ -2,7 +2,6 @@ package broker
 
 import (
 	"github.com/firemq/firemq/broker/internal/readahead"
-	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/queue"
 )
 
@@ -80,20 +79,19 @@ func (u *unreadDeadLetters) upcoming(yield func(readahead.Ref) bool) {
 
 // forwardUnread forwards the waiting dead letters in order, until one needs another read.
 func (q *Queue) forwardUnread() {
-	var pacer store.Pacer
 	for more := true; more; {
 		q.b.upkeep.awaitRoom(q.b.reader.Closing())
-		t, bytes := q.b.newTurn(), int64(0)
-		for n := 0; more && n < sweepBatch && bytes < q.b.backlog.Step(); n++ {
+		q.b.upkeep.deadLetters.Wait(q.b.store)
+		t := q.b.newTurn()
+		for n, bytes := 0, 0; more && n < sweepBatch && int64(bytes) < q.b.backlog.Step(); n++ {
 			d, found, err := q.nextUnread(t)
 			if found {
-				bytes += int64(d.Entry.Size)
+				bytes += int(d.Entry.Size)
 				t.forward(&d, err)
 			}
 			more = found
 		}
 		t.free()
-		pacer.Wrote(q.b.store, bytes)
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 // releases the backlogs of purged and deleted queues, and settles very many deliveries at a time. It waits
 // for the disk, so another goroutine looks for deliveries that wait for too long.
 type upkeep struct {
-	deadLetters store.Pacer // owned by the goroutine
+	deadLetters store.Pacer
 
 	b       *Broker
 	wake    chan struct{} // holds one token: there is something to do
@@ -217,7 +217,8 @@ func (u *upkeep) buryAll() {
 		u.graves = u.graves[1:]
 		u.mu.Unlock()
 		for !g.done() {
-			t, bytes := u.b.newTurn(), int64(0)
+			u.deadLetters.Wait(u.b.store)
+			t := u.b.newTurn()
 			select {
 			case <-u.quit:
 				for !g.done() {
@@ -225,10 +226,9 @@ func (u *upkeep) buryAll() {
 					t.finishDeadLetter(&d, errStopping)
 				}
 			default:
-				bytes = t.burySome(&g, sweepNow)
+				t.burySome(&g, sweepNow)
 			}
 			t.free()
-			u.deadLetters.Wrote(u.b.store, bytes)
 			u.awaitRoom(u.quit)
 		}
 	}

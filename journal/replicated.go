@@ -18,16 +18,16 @@ func (j *Journal) Barrier() Position {
 	return j.batch[0].seg.base + uint64(j.batch[0].off)
 }
 
-// shortSegment is the least size of a segment that ends early, as a multiple of the backlog's target. A
-// new segment takes three extra commits, and the target grows with their cost.
-const shortSegment = 8
+// shortSegment returns the least size of a segment that ends early. A new segment takes five extra
+// commits, and the backlog's target grows with their cost.
+func (j *Journal) shortSegment() int64 { return max(12<<20, 8*j.o.Backlog.Target()) }
 
 // endIfConsumed seals the current segment at the next append if consumers have taken most of it. Nodes
 // leave such a file in dirty pages until it is removed, and any sync of their file system writes those
 // at once. mu is held.
 func (j *Journal) endIfConsumed() {
 	s := j.cur
-	if j.replica == nil || s.end < shortSegment*j.o.Backlog.Target() || j.hasNeededStreams(s) {
+	if j.replica == nil || s.end < j.shortSegment() || j.hasNeededStreams(s) {
 		return
 	}
 	s.early = s.early || j.usageOf(s).Live < s.end/3

@@ -15,7 +15,7 @@ func TestOnlyConsumedSegmentsOfAClusterEndEarly(t *testing.T) {
 		j, _ := mustOpen(t, Options{FS: vfs.NewMem(), Backlog: flow.NewBacklog(time.Millisecond), manual: true})
 		j.replica = struct{ vfs.Replicated }{}
 		var last entry
-		for seq := range uint64(2 + shortSegment*j.o.Backlog.Target()/int64(len(body))) {
+		for seq := range uint64(2 + j.shortSegment()/int64(len(body))) {
 			last = publish(j, body, Target{Queue: 1, Seq: seq})
 			j.step()
 			if consumed {

@@ -1,16 +1,24 @@
 package server
 
 import (
+	"cmp"
 	"errors"
 	"time"
 )
 
-const defaultCommitBacklog = 10 * time.Millisecond
+// commitBacklog resolves the default. A cluster's commit costs several times as much CPU time, so it
+// needs larger batches.
+func (o *Options) commitBacklog() time.Duration {
+	if o.Cluster.enabled() {
+		return cmp.Or(o.CommitBacklog, 30*time.Millisecond)
+	}
+	return cmp.Or(o.CommitBacklog, 10*time.Millisecond)
+}
 
 var backlogSettings = []Setting{
 	{
-		Flag: "commit-backlog", Section: "storage", Key: "commit_backlog", Default: "10ms", Arg: "duration", kind: duration,
-		Help:  "throttle bulk publishers when the data that waits for fsync takes this long to write; 0 to throttle only at 8 MiB",
+		Flag: "commit-backlog", Section: "storage", Key: "commit_backlog", Default: "auto", Arg: "duration", kind: text,
+		Help:  "throttle bulk publishers when unsynced data takes this long to write; auto is 10ms, or 30ms in a cluster; 0 waits for 8 MiB",
 		apply: field(func(c *Config) *time.Duration { return &c.Options.CommitBacklog }, parseCommitBacklog),
 	},
 }
@@ -18,10 +26,12 @@ var backlogSettings = []Setting{
 func parseCommitBacklog(s string) (time.Duration, error) {
 	d, err := parseDuration(s)
 	switch {
+	case s == "auto":
+		return 0, nil
 	case err == nil && d == 0:
 		return -1, nil
 	case err != nil || d < time.Millisecond || d > 10*time.Second:
-		return 0, errors.New("expected 0, or a duration between 1ms and 10s")
+		return 0, errors.New("expected auto, 0, or a duration between 1ms and 10s")
 	}
 	return d, nil
 }

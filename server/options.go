@@ -59,7 +59,7 @@ type Options struct {
 	Data      string // data directory; not used with Ephemeral
 	Ephemeral bool   // keep everything in memory
 	NoSync    bool   // confirm after the write to the OS, without waiting for the disk
-	// CommitBacklog is the setting storage.commit_backlog; 0: 10 ms, negative: off.
+	// CommitBacklog is the setting storage.commit_backlog; 0: auto, negative: off.
 	CommitBacklog time.Duration
 	// Bucket configures continuous backup to object storage.
 	Bucket BucketOptions

@@ -17,6 +17,8 @@ const (
 	// latencyFactor makes the backlog last this many of the shortest commits. It is written in two
 	// commits, so the latency of a slow disk or a far follower leaves most of the time for data.
 	latencyFactor = 5
+	// Beyond farLatency, no target makes confirms fast, so the rate matters more.
+	farLatency = 10 * time.Millisecond
 	// probeInterval is the number of large commits in a row after which the latency is measured again.
 	probeInterval = 32
 	// smoothing is the number of commits over which the target follows a change.
@@ -110,7 +112,7 @@ func (b *Backlog) Committed(bytes int64, took time.Duration) {
 	target := b.Target()
 	latency := min(took, b.latency())
 	allowed := max(b.delay, latencyFactor*latency)
-	if latency > b.delay { // no target can meet the delay, so the rate matters more
+	if latency > farLatency {
 		allowed *= 2
 	}
 	// One commit proves little: a volume permits short bursts, and a commit can stall.
