@@ -17,10 +17,9 @@ import (
 	"github.com/firemq/firemq/internal/flow"
 )
 
-// buryBatch is how many dead letters one turn publishes, and buryBytes the most bytes of them; upkeep goes on with
-// the rest. Queues that dead-letter into each other multiply a message: without a bound one publish could keep its
-// connection's event loop for minutes. And whoever rejects, or what expires, is not paused when what it brings has to
-// wait for the disk, as publishers are.
+// buryBatch and buryBytes bound the dead letters of one turn, and upkeep publishes the rest. Queues that
+// dead-letter into each other multiply a message, so one publish could otherwise keep an event loop for
+// minutes. Flow control cannot help, because it pauses neither rejecting consumers nor expiry.
 const (
 	buryBatch = 4096
 	buryBytes = flow.MaxBacklog / 2

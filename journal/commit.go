@@ -319,8 +319,8 @@ func (j *Journal) commit(s *segment, chunks []*chunk, streams, last bool) error 
 	}
 	if !j.o.NoSync {
 		began := time.Now()
-		if err := f.Sync(); err != nil {
-			return fmt.Errorf("sync segment %s: %w", s.name, err)
+		if err := syncSegment(s, f); err != nil {
+			return err
 		}
 		took := time.Since(began)
 		j.lastSync.Store(int64(took))
@@ -364,6 +364,13 @@ func (j *Journal) writePart(s *segment, f vfs.File, part []byte, off int64) erro
 	return nil
 }
 
+func syncSegment(s *segment, f vfs.File) error {
+	if err := f.Sync(); err != nil {
+		return fmt.Errorf("sync segment %s: %w", s.name, err)
+	}
+	return nil
+}
+
 // writeWithProbe is writePart, but syncs the first bytes separately to measure the latency. That
 // commits nothing, and recovery sees it like any commit that a crash has interrupted.
 func (j *Journal) writeWithProbe(s *segment, f vfs.File, part []byte, off int64) error {
@@ -371,8 +378,8 @@ func (j *Journal) writeWithProbe(s *segment, f vfs.File, part []byte, off int64)
 	if err := j.writePart(s, f, part[:n], off); err != nil {
 		return err
 	}
-	if err := f.Sync(); err != nil {
-		return fmt.Errorf("sync segment %s: %w", s.name, err)
+	if err := syncSegment(s, f); err != nil {
+		return err
 	}
 	j.o.Backlog.Synced(int64(n), procs.Now()-began)
 	return j.writePart(s, f, part[n:], off+int64(n))
