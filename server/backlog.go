@@ -17,8 +17,8 @@ func (o *Options) commitBacklog() time.Duration {
 
 var backlogSettings = []Setting{
 	{
-		Flag: "commit-backlog", Section: "storage", Key: "commit_backlog", Default: "auto", Arg: "duration", kind: text,
-		Help:  "throttle bulk publishers when unsynced data takes this long to write; auto is 10ms, or 30ms in a cluster; 0 waits for 8 MiB",
+		Flag: "commit-backlog", Section: "storage", Key: "commit_backlog", Default: "auto", Arg: "duration", kind: duration,
+		Help:  "throttle bulk publishers when unsynced data takes this long to write; auto is 10ms, or 30ms in a cluster; 0 throttles only at 8 MiB",
 		apply: field(func(c *Config) *time.Duration { return &c.Options.CommitBacklog }, parseCommitBacklog),
 	},
 }

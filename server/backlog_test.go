@@ -20,3 +20,9 @@ func TestCommitBacklogSetting(t *testing.T) {
 		}
 	}
 }
+
+func TestAutomaticDurationsAcceptAnUnquotedZero(t *testing.T) {
+	if err := CheckFile(settingsFile(t, "[storage]", "commit_backlog = 0", "[trash]", "keep = 0")); err != nil {
+		t.Error(err)
+	}
+}

@@ -26,7 +26,7 @@ type TrashOptions struct {
 
 var trashSettings = []Setting{
 	{
-		Flag: "trash-keep", Section: "trash", Key: "keep", Default: "auto", Arg: "duration", kind: text,
+		Flag: "trash-keep", Section: "trash", Key: "keep", Default: "auto", Arg: "duration", kind: duration,
 		Help:  "how long removed messages and deleted queues can be restored; 0 turns the trash off; auto is 24h, but off in data of an earlier release",
 		apply: field(func(c *Config) *time.Duration { return &c.Options.Trash.Keep }, parseTrashKeep),
 	},
