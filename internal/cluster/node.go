@@ -273,6 +273,15 @@ func (n *Node) run(c *core) (err error) {
 	defer upkeep.Stop()
 	n.reviewClaims(c, nil)
 	for err == nil {
+		// With a slow disk, several of the cases below are always ready, and select could skip the review
+		// for seconds. The watchdog would then take the disk for hung.
+		if len(n.inbox)+len(n.appends)+len(n.proposals) > 0 {
+			select {
+			case <-upkeep.C:
+				n.review(c)
+			default:
+			}
+		}
 		select {
 		case <-n.ctx.Done():
 			return nil
@@ -287,21 +296,7 @@ func (n *Node) run(c *core) (err error) {
 		case <-ticker.C:
 			n.tick(c)
 		case <-upkeep.C:
-			n.lastTick.Store(int64(time.Since(n.started)))
-			if voters := c.applied.Membership.confState().Voters; c.lease == nil && slices.Equal(voters, []uint64{c.id}) {
-				c.raw.Campaign() // a sole voter need not wait for the election timeout
-			}
-			reports := n.reports()
-			c.forgetRestarted(reports)
-			n.shareTimeouts(reports)
-			n.watchCommits(c)
-			reachable := withoutDiverged(reports, n.cfg.Name)
-			n.reviewClaims(c, reachable)
-			n.reviewEnding(c, reachable)
-			n.reviewDiskSpeed(c, reachable)
-			c.reconcile(reachable, n.cfg.defaultVersion())
-			n.capacity.Store(newCapacity(c.applied.Membership, reachable, tailStep))
-			n.publishProgress(c, reachable)
+			n.review(c)
 		}
 		for _, queue := range []chan inbound{n.inbox, n.appends} { // one fsync covers them all
 			for waiting := len(queue); waiting > 0 && err == nil; waiting-- {
@@ -325,6 +320,25 @@ func (n *Node) run(c *core) (err error) {
 		}
 	}
 	return err
+}
+
+// review does the periodic work of the Raft goroutine, and shows the watchdog that it is running.
+func (n *Node) review(c *core) {
+	n.lastTick.Store(int64(time.Since(n.started)))
+	if voters := c.applied.Membership.confState().Voters; c.lease == nil && slices.Equal(voters, []uint64{c.id}) {
+		c.raw.Campaign() // a sole voter need not wait for the election timeout
+	}
+	reports := n.reports()
+	c.forgetRestarted(reports)
+	n.shareTimeouts(reports)
+	n.watchCommits(c)
+	reachable := withoutDiverged(reports, n.cfg.Name)
+	n.reviewClaims(c, reachable)
+	n.reviewEnding(c, reachable)
+	n.reviewDiskSpeed(c, reachable)
+	c.reconcile(reachable, n.cfg.defaultVersion())
+	n.capacity.Store(newCapacity(c.applied.Membership, reachable, tailStep))
+	n.publishProgress(c, reachable)
 }
 
 func (n *Node) receive(c *core, m inbound) error {

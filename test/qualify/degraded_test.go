@@ -21,6 +21,7 @@ const (
 	slowDisksTime = 25 * time.Second
 
 	slowDiskLog    = "the disk is much slower"
+	hungDiskLog    = "the disk does not respond"
 	handoverLog    = "handing over leadership"
 	stuckTunnelLog = "forwarded clients is stuck"
 )
@@ -33,6 +34,7 @@ func slowDisk(c *campaign, n *node) func() {
 		c.promote(n)
 	}
 	handedOver := watchLogs(handoverLog, n)
+	disconnected := watchLogs(hungDiskLog, n)
 	restore := n.DelaySyncs(c, syncDelay)
 	// Several fsyncs in a row can outlast the election timeout, and depose the node before the report.
 	leads := c.awaitDiskReport(n, true).Leader == n.Name
@@ -45,6 +47,9 @@ func slowDisk(c *campaign, n *node) func() {
 	})
 	if leads && !handedOver() {
 		c.Fatalf("%s led with a disk that was reported as slow, and lost an election instead of handing over", n.Name)
+	}
+	if disconnected() {
+		c.Fatalf("%s took its slow disk for a hung one", n.Name)
 	}
 	c.note("  another node leads; handover: %t", handedOver())
 	return func() {
