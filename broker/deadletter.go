@@ -140,7 +140,7 @@ func (t *turn) finishDeadLetter(d *deadItem, err error) {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.limbo--
+	q.countLimbo(e, -1)
 	var purged *trash.Label
 	if e.Death != 0 {
 		purged = q.retryPurged

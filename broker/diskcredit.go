@@ -148,6 +148,9 @@ func (t *turn) reservePublish(p *publish) bool {
 func (ch *Channel) reserveCommit() (reserved int64, ok bool) {
 	t, credit := ch.conn.begin(), ch.conn.b.disk.credit
 	for i := range ch.tx.pubs {
+		if ch.conn.limits.Active() && !ch.conn.mayStoreIn(ch.tx.pubs[i].queues...) {
+			return 0, false
+		}
 		reserved += t.maxCost(&ch.tx.pubs[i])
 	}
 	if credit.Reserve(reserved, 0) {

@@ -326,6 +326,7 @@ func (r *recovery) install(q *recovered) {
 	}
 	retained, retainedBytes := q.sm.Retained()
 	q.persistent, q.persistentBytes = q.sm.Len()+q.sm.Delayed()+retained, q.sm.Bytes()+q.sm.DelayedBytes()+retainedBytes
+	q.unmeasured, q.sharesRecords = q.persistent > 0, q.persistent > 0
 	if q.IsStream() {
 		q.persistent, q.persistentBytes = q.ready(), q.stream.Log.Stats().Bytes
 	}

@@ -235,6 +235,7 @@ func (ch *Channel) finish(now int) {
 		ch.settledAt.Store(t.mono)
 	}
 	c.account.Acked()
+	c.limits.Acked()
 	c.pace.CountMessages(len(s.list), t.mono)
 	c.pace.Charge(len(s.list) + len(s.whole)*settleNow)
 	ch.applySettlements(t, s, now)

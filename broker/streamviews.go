@@ -21,7 +21,7 @@ func (q *Queue) streamCounts() QueueCounts {
 	}
 	n := int(s.Messages)
 	c := QueueCounts{
-		Ready: n, ReadyBytes: s.Bytes, Persistent: n, PersistentBytes: s.Bytes, Stream: s,
+		Ready: n, ReadyBytes: s.Bytes, Persistent: n, PersistentBytes: s.Bytes, Stream: s, StoredBytes: q.stored().Total(),
 		Consumers: q.consumers.Len(), Stats: MessageStats{QueueStats: q.stats}, Memory: q.memory(),
 	}
 	c.Memory.Queues += int64(s.Tracked*trackedMemory + s.Producers*producerMemory + s.Aborted*abortMemory + q.consumers.Len()*cursorMemory)

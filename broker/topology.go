@@ -18,6 +18,7 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/dataformat"
+	"github.com/firemq/firemq/internal/quota"
 	"github.com/firemq/firemq/route"
 )
 
@@ -223,6 +224,7 @@ func (t *topology) apply(c *change) (err error) {
 		v.traced.Store(c.Meta.Tracing)
 	case catalog.OpVHostLimits:
 		v.limits = c.Limits
+		t.b.accounts.applyLimits(v)
 	case catalog.OpPutPolicy, catalog.OpDeletePolicy:
 		// The caller applies it after unlocking, because that can take long and dead-letter.
 		c.Local.changed = v.policies.Apply(c.Policy)
@@ -299,6 +301,7 @@ func isPredeclared(name string) bool {
 func (t *topology) addVHost(name string) (err error) {
 	v := &VHost{name: name, exchanges: make(map[string]*liveExchange), queues: make(map[string]*Queue)}
 	v.topics = topics.New(name, topicQueues{v}, &t.arguments)
+	v.account.limits = quota.NewOwner(name, t.b.log)
 	v.acls = &ACLs{b: t.b, v: v}
 	t.vhosts[name] = v
 	t.b.activity.exchanges.Add(&v.direct)
@@ -423,6 +426,7 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 	}
 	if isHidden(q.name) {
 		v.addHidden(q)
+		q.setMeter(v.account.limits.NewMeter)
 		return
 	}
 	s := t.settings.resolve(v, q)
@@ -439,6 +443,7 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 	if s.Type == policy.Stream {
 		q.initStream()
 	}
+	q.setMeter(v.account.limits.NewMeter)
 	q.isQuorum = s.Type == policy.Quorum
 	if s.Config.Quorum && b.store.Durable() {
 		q.quorum, q.mark = true, queuestate.NewDeliveryMark(b.store, q.id)
@@ -472,6 +477,7 @@ func (t *topology) removeQueue(v *VHost, q *Queue) route.Remains[*Queue] {
 	delete(v.queues, q.name)
 	if q.IsStream() {
 		q.stream.MarkRemoved()
+		q.stream.Log.SetMeter(nil)
 		v.topics.StreamRemoved(q.name)
 	}
 	t.b.activity.queues.Remove(q, &q.changed)

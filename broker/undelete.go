@@ -186,7 +186,7 @@ func (c *Conn) redeclareDeleted(o *keptObject, checked *deleted.Plan, name strin
 	if !exists || !c.sees(&current) || !plan.Equal(checked) {
 		return refuse(PreconditionFailed, "cannot restore %s '%s': the trash or the vhost has just changed; repeat the request", o.Kind, o.Name)
 	}
-	e := b.roomForQueues(v, name, len(plan.Queues))
+	e := cmp.Or(b.roomForQueues(v, name, len(plan.Queues)), b.roomForBindings(v, len(plan.Bindings)))
 	if len(plan.Exchanges) > 0 {
 		e = cmp.Or(e, b.roomForExchange(v, name))
 	}

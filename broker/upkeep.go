@@ -80,6 +80,7 @@ func (u *upkeep) start() {
 	u.running.Go(u.lookOut)
 	u.running.Go(func() { u.b.pager.run(u.quit) })
 	u.running.Go(func() { u.b.disk.Run(u.quit) })
+	u.running.Go(func() { u.b.accounts.run(u.quit) })
 	u.running.Go(func() { u.b.trash.run(u.quit) })
 }
 

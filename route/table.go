@@ -38,7 +38,12 @@ type Table[Q comparable] struct {
 type bindings struct {
 	n     atomic.Int64
 	bytes atomic.Int64 // of their arguments, in memory
+
+	mu      sync.Mutex               // a leaf
+	byVHost map[string]vhostBindings // without empty entries; guarded by mu
 }
+
+type vhostBindings struct{ n, bytes int64 }
 
 // changes counts what changed in a whole table, each change after its own generation: while the count stands
 // still, a Cache need not look at generations, of which there are many. On a cache line of its own.
@@ -53,6 +58,14 @@ func (t *Table[Q]) Len() int { return int(t.bindings.n.Load()) }
 
 // ArgumentMemory is about how many bytes the arguments of all bindings take. Any goroutine.
 func (t *Table[Q]) ArgumentMemory() int64 { return t.bindings.bytes.Load() }
+
+// BindingsIn is Len and ArgumentMemory for one vhost.
+func (t *Table[Q]) BindingsIn(vhost string) (count int, argumentMemory int64) {
+	t.bindings.mu.Lock()
+	defer t.bindings.mu.Unlock()
+	sum := t.bindings.byVHost[vhost]
+	return int(sum.n), sum.bytes
+}
 
 // shard is one lock's share of the exchanges and queues.
 type shard[Q comparable] struct {
@@ -152,6 +165,7 @@ func New[Q comparable]() *Table[Q] {
 	for i := range t.shards {
 		t.shards[i].changes, t.shards[i].bindings = &t.changes, &t.bindings
 	}
+	t.bindings.byVHost = map[string]vhostBindings{}
 	t.walkers.New = func() any { return &walk[Q]{t: t} }
 	return t
 }
@@ -288,6 +302,14 @@ func (b *binding[Q]) count(n int64) {
 	sums := b.src.sh.bindings
 	sums.n.Add(n)
 	sums.bytes.Add(n * int64(b.bytes))
+	sums.mu.Lock()
+	defer sums.mu.Unlock()
+	sum := sums.byVHost[b.src.vhost]
+	if sum.n+n == 0 {
+		delete(sums.byVHost, b.src.vhost)
+	} else {
+		sums.byVHost[b.src.vhost] = vhostBindings{sum.n + n, sum.bytes + n*int64(b.bytes)}
+	}
 }
 
 // announce puts b on its destination's list; false if that is removed.

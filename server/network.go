@@ -72,6 +72,8 @@ var pauseReasons = [...]struct {
 	{"large_message", uint32(flow.Large)},
 	{"backlog", session.PauseBacklog},
 	{"held", session.PauseHeld},
+	{"vhost_bytes", uint32(broker.PauseQuota)},
+	{"publish_rate", uint32(broker.PauseRate)},
 	{"closing", uint32(broker.PauseClosing)},
 }
 

@@ -171,12 +171,17 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 		return nil, rec, fmt.Errorf("recover %s: %w", d.Path, err)
 	}
 	d.recordLosses(rec.Damaged, identity, log)
-	if err := markRecoveredACLs(b, marker.Format); err != nil {
+	if err := markRecoveredACLs(b, marker); err != nil {
 		log.Error("cannot raise the data format; an earlier release would ignore the Kafka ACLs", "error", err)
 	}
 	if marker.Format < dataformat.Trash && b.Trash().Stats().Entries > 0 { // node.json was lost
 		if err := d.enableFormat(dataformat.Trash); err != nil {
 			log.Error("cannot raise the data format; an earlier release cannot read the trash", "error", err)
+		}
+	}
+	if marker.Format < dataformat.Quotas && b.Usage().HasQuotas() { // likewise, or definitions.json was edited
+		if err := d.enableQuotas(); err != nil {
+			log.Error("cannot raise the data format; an earlier release would ignore the limits of vhosts and users", "error", err)
 		}
 	}
 	if marker.Format >= dataformat.Catalog && src.noCatalog && !src.absent {
@@ -202,6 +207,7 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 func (d *Dir) configure(o *broker.Options, src *source, marker dataformat.Marker) error {
 	d.marker = marker
 	o.EnableACLs = d.enableACLs
+	o.EnableQuotas = d.enableQuotas
 	// A later format needs no call from the broker: Open and backups raise it, and the cluster version
 	// keeps older releases out in between.
 	if marker.Format < dataformat.StreamRecords {

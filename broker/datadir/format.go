@@ -59,6 +59,8 @@ func (d *Dir) mayOffload() error { return d.requestFormat(dataformat.Offloading)
 
 func (d *Dir) enableACLs() error { return d.enableFormat(dataformat.ACLs) }
 
+func (d *Dir) enableQuotas() error { return d.enableFormat(dataformat.Quotas) }
+
 func (d *Dir) enableFormat(format int) error {
 	if err := d.requestFormat(format); err != nil {
 		return err
@@ -68,9 +70,9 @@ func (d *Dir) enableFormat(format int) error {
 
 // markRecoveredACLs tells the broker that the directory has had ACLs. It also raises the format for
 // those of an edited definitions.json, and after node.json was lost.
-func markRecoveredACLs(b *broker.Broker, format int) *broker.Error {
+func markRecoveredACLs(b *broker.Broker, marker dataformat.Marker) *broker.Error {
 	hasACLs := func(vhost string) bool { return b.ACLs(vhost).Len() > 0 }
-	if format < dataformat.ACLs && !slices.ContainsFunc(b.VHosts(), hasACLs) {
+	if !marker.UsedACLs() && !slices.ContainsFunc(b.VHosts(), hasACLs) {
 		return nil
 	}
 	return b.EnableACLs()

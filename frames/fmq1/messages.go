@@ -87,6 +87,8 @@ type Flow struct {
 	Pause bool `msg:"pause,omitempty"`
 	// UpTo permits the publishes up to this sequence number despite the pause.
 	UpTo uint64 `msg:"upto,omitempty"`
+	// Reason is set if the pause is for a limit of the vhost.
+	Reason string `msg:"reason,omitempty"`
 }
 
 // UpdateSecret replaces the connection's access token or password (op 0x09).

@@ -1113,8 +1113,8 @@ func (z *DeleteQueue) Msgsize() (s int) {
 func (z Flow) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(2)
-	var zb0001Mask uint8 /* 2 bits */
+	zb0001Len := uint32(3)
+	var zb0001Mask uint8 /* 3 bits */
 	_ = zb0001Mask
 	if z.Pause == false {
 		zb0001Len--
@@ -1123,6 +1123,10 @@ func (z Flow) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.UpTo == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x2
+	}
+	if z.Reason == "" {
+		zb0001Len--
+		zb0001Mask |= 0x4
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1138,6 +1142,11 @@ func (z Flow) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "upto"
 			o = append(o, 0xa4, 0x75, 0x70, 0x74, 0x6f)
 			o = msgp.AppendUint64(o, z.UpTo)
+		}
+		if (zb0001Mask & 0x4) == 0 { // if not omitted
+			// string "reason"
+			o = append(o, 0xa6, 0x72, 0x65, 0x61, 0x73, 0x6f, 0x6e)
+			o = msgp.AppendString(o, z.Reason)
 		}
 	}
 	return
@@ -1177,6 +1186,12 @@ func (z *Flow) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "UpTo")
 				return
 			}
+		case "reason":
+			z.Reason, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Reason")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1191,7 +1206,7 @@ func (z *Flow) UnmarshalMsg(bts []byte) (o []byte, err error) {
 
 // Msgsize returns an upper bound estimate of the number of bytes occupied by the serialized message
 func (z Flow) Msgsize() (s int) {
-	s = 1 + 6 + msgp.BoolSize + 5 + msgp.Uint64Size
+	s = 1 + 6 + msgp.BoolSize + 5 + msgp.Uint64Size + 7 + msgp.StringPrefixSize + len(z.Reason)
 	return
 }
 

@@ -137,6 +137,14 @@ func (b *Budget) SetObjects(room, declaredCap, declared int64) {
 	b.declared.Store(declaredCap - declared)
 }
 
+// DeclaredCap returns the cap of declared objects, or 0 if there is none.
+func (b *Budget) DeclaredCap() int64 {
+	if limit := b.declaredCap.Load(); limit < Unlimited {
+		return limit
+	}
+	return 0
+}
+
 // OpenGate resumes the waiters whose reasons have ended. diskReady ends Journal.
 func (b *Budget) OpenGate(diskReady func() bool) {
 	b.OpenGateInTurn(BacklogState{Target: Unlimited}, diskReady)

@@ -23,6 +23,8 @@ type DiskWrite interface {
 	// Announce tells the client that it is blocked. It follows each sample that leaves the write
 	// waiting.
 	Announce()
+	// Limited reports whether the write waits for a limit of its vhost instead of the disk.
+	Limited() bool
 	// Unowned reports whether the write keeps waiting without a connection, and its bytes in memory.
 	Unowned() (keep bool, size int)
 	// Drop abandons the write.
@@ -41,7 +43,7 @@ type DiskGate struct {
 	arrived []DiskWrite // guarded by mu
 
 	waiting []DiskWrite // oldest first; owned by Run
-	blocks  atomic.Bool // waiting is not empty
+	blocks  atomic.Bool // see Blocks
 }
 
 // NewDiskGate returns a gate that calls sample to renew the DiskCredit. onDropped reports writes
@@ -87,7 +89,7 @@ func (g *DiskGate) Run(quit <-chan struct{}) {
 		g.takeArrived() // before the sample, so that an old sample blocks no client
 		g.sample()
 		g.serve()
-		g.blocks.Store(len(g.waiting) > 0)
+		g.blocks.Store(slices.ContainsFunc(g.waiting, func(w DiskWrite) bool { return !w.Limited() }))
 	}
 }
 

@@ -44,6 +44,8 @@ func (p *peer) Blocked(r broker.Reason) {
 	case !p.s.wantsBlocked:
 	case r == 0:
 		p.Send((&amqp.ConnectionUnblocked{}).AppendFrame(nil, 0))
+	case r == broker.PauseQuota:
+		p.Send((&amqp.ConnectionBlocked{Reason: []byte(p.BlockedBy())}).AppendFrame(nil, 0))
 	default:
 		p.Send((&amqp.ConnectionBlocked{Reason: []byte(blockedReasons[r])}).AppendFrame(nil, 0))
 	}

@@ -120,7 +120,11 @@ func (l *incomingLink) grant(credit uint32) {
 }
 
 func (l *incomingLink) sendState() {
-	l.s.sendFlow(&wire.Flow{HasHandle: true, Handle: l.handle, DeliveryCount: l.count, Credit: uint32(max(l.credit(), 0))})
+	flow := wire.Flow{HasHandle: true, Handle: l.handle, DeliveryCount: l.count, Credit: uint32(max(l.credit(), 0))}
+	if reason := l.s.c.d.BlockedBy(); reason != "" && flow.Credit == 0 {
+		flow.Properties = wire.Append(nil, wire.Map{wire.Symbol("firemq:blocked"), reason})
+	}
+	l.s.sendFlow(&flow)
 }
 
 func (l *incomingLink) onFlow(p *wire.Flow) {

@@ -58,7 +58,10 @@ func (s *Session) flow(pause bool) {
 
 // stageFlow needs the outbox locked.
 func (s *Session) stageFlow(m wire.Flow) {
-	s.o.Put(wire.Append(s.o.Tail(wire.Overhead), wire.OpFlow, &m))
+	if m.Pause {
+		m.Reason = s.peer.BlockedBy()
+	}
+	s.o.Put(wire.Append(s.o.Tail(wire.Overhead+len(m.Reason)), wire.OpFlow, &m))
 }
 
 // schedulePermit has the reader consider a permit. The outbox must be locked.

@@ -126,8 +126,12 @@ func (s *client) ping(packet []byte) error {
 	return nil
 }
 
-// KeepAlive is never due, because only MQTT clients send keep-alives.
-func (*client) KeepAlive() {}
+// KeepAlive responds in advance to a PINGREQ that waits unread behind throttled publishes.
+func (s *client) KeepAlive() {
+	if s.HasRepliedLocked() {
+		s.Stage([]byte{wire.TypePingresp, 0})
+	}
+}
 
 // Cancelled ends the connection, because MQTT cannot tell a client that a subscription has ended.
 func (*client) Cancelled(_ *broker.Consumer, cause *broker.Error) error {

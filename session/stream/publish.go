@@ -76,7 +76,7 @@ func (s *Session) publish(r *request) {
 	case s.publishers[id] == nil:
 		s.reject(id, entries, wire.NoPublisher)
 	case slices.ContainsFunc(entries, func(p chunk.Published) bool { return p.Entry.Compressed() }),
-		!s.conn.ReserveStreamWrite(len(r.frame)):
+		!s.publishers[id].Reserve(len(r.frame)):
 		s.publishCopy(id, r)
 	default:
 		s.store(id, s.validate(entries))
@@ -96,11 +96,12 @@ func (s *Session) publishCopy(id uint8, r *request) {
 }
 
 func (s *Session) storeWhenFits(id uint8, v validated, size int) {
-	if s.conn.ReserveStreamWrite(size) {
+	p := s.publishers[id] // nil if its stream has been deleted since
+	if p == nil || p.Reserve(size) {
 		s.store(id, v)
 		return
 	}
-	s.conn.AwaitStreamWrite(size, func(end func()) {
+	p.Await(size, func(end func()) {
 		s.peer.Do(func() {
 			defer end()
 			if !s.conn.Account().Closed() {

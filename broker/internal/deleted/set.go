@@ -327,6 +327,7 @@ func (s *Set) Candidates(keep int64, forget func(trash.Cause, ...catalog.Deletio
 	for _, o := range s.objects {
 		add := func(u trash.Usage, queues ...uint64) {
 			c := trash.Candidate{Usage: u, ID: o.ID, Rank: o.Label().Rank, Expires: o.At + keep}
+			c.VHost, c.VHostDeleted, c.Indivisible = o.VHost, o.Sealed(), true
 			if o.Empty {
 				c.Rank = trash.Processed
 			}

@@ -17,6 +17,7 @@ type Records struct {
 	Last store.Position // of the last change; the caller sets it
 
 	entries   map[RecordID]*queue.Entry
+	bytes     int64    // of all values
 	recovered RecordID // the newest record at the end of recovery
 }
 
@@ -32,6 +33,7 @@ func (r *Records) Restore(q *queue.Queue) {
 		backlog.Take(queue.BlockEntries, &entries)
 		for _, e := range entries {
 			r.entries[RecordID(e.Seq)] = &e
+			r.bytes += int64(e.Size)
 			r.recovered = max(r.recovered, RecordID(e.Seq))
 		}
 	}
@@ -50,13 +52,22 @@ func (r *Records) IsNew(id RecordID) bool { return id > r.recovered }
 // Add indexes a record that has been appended to the journal.
 func (r *Records) Add(id RecordID, pos store.Position, size int) {
 	r.entries[id] = &queue.Entry{Seq: uint64(id), Pos: pos, Size: uint32(size), Journaled: true}
+	r.bytes += int64(size)
 }
 
 // Get returns a record's entry, or nil.
 func (r *Records) Get(id RecordID) *queue.Entry { return r.entries[id] }
 
 // Remove drops a record from the index. The caller settles it in the journal.
-func (r *Records) Remove(id RecordID) { delete(r.entries, id) }
+func (r *Records) Remove(id RecordID) {
+	if e := r.entries[id]; e != nil {
+		r.bytes -= int64(e.Size)
+		delete(r.entries, id)
+	}
+}
+
+// Size returns the number of records and the bytes of their values.
+func (r *Records) Size() (records int, bytes int64) { return len(r.entries), r.bytes }
 
 // IDs lists the records in no order, so that the caller can sort them after unlocking.
 func (r *Records) IDs() []RecordID {

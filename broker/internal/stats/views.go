@@ -28,6 +28,7 @@ type QueueCounts struct {
 	Dropped                  int // see broker.Faults.Dropped
 	Persistent               int // of all of the above
 	PersistentBytes          int64
+	StoredBytes              int64 // in all states, with properties, as a limit on bytes counts them
 	Consumers                int
 	Stats                    MessageStats
 	Keys                     int // in the deduplication window
@@ -108,6 +109,8 @@ type ConnView struct {
 	Since    int64 // Unix ms
 	Channels int
 	State    ConnState
+
+	BlockedBy string // the reason if it waits at a limit on bytes
 }
 
 // ConnState is a connection's flow control state, with RabbitMQ's names.

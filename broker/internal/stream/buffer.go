@@ -59,6 +59,7 @@ func (l *Log) account() {
 	if n := l.bufferedEnd() - l.counted; n > 0 {
 		l.counted += n
 		l.set.appended.Add(n)
+		l.reportSize()
 	}
 }
 

@@ -159,7 +159,7 @@ func (l *Log) commit(e end) {
 	l.set.committed.Add(e.at - l.committed.at)
 	l.committed = e
 	l.start.Store(e.start)
-	l.config.reportChange()
+	l.reportChange()
 	l.set.unswept.add(l)
 	l.listBacklog()
 	l.measure()

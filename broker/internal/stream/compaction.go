@@ -241,7 +241,7 @@ func (l *Log) plan(now int64, pinned bool) *Plan {
 	}
 	c, stored := &l.compaction, l.tracked[cleanKey]
 	c.running = true
-	l.config.reportChange()
+	l.reportChange()
 	p := &Plan{
 		Compaction: *l.config.Compaction, Log: l, began: now, definition: l.config.Definition,
 		Start: l.committed.start, Clean: max(stored, c.bypassed), Stable: l.committed.stable(),
@@ -354,7 +354,7 @@ func (p *Plan) Finish(o Outcome) {
 	c := &l.compaction
 	c.running = false
 	l.set.unswept.add(l)
-	l.config.reportChange()
+	l.reportChange()
 	if o.Failure != nil {
 		c.problem = o.Failure
 		c.retryAt = now + min(int64(minCompactionRetry)<<min(c.failures, 16), maxCompactionRetry)

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/firemq/firemq/internal/frames/chunk"
+	"github.com/firemq/firemq/internal/quota"
 	"github.com/firemq/firemq/pool"
 )
 
@@ -44,12 +45,6 @@ type Config struct {
 	OnChange func()
 }
 
-func (c *Config) reportChange() {
-	if c.OnChange != nil {
-		c.OnChange()
-	}
-}
-
 func (c *Config) segmentBytes() int64 { return cmp.Or(c.SegmentBytes, DefaultSegmentBytes) }
 
 // Log is one stream. Its methods are safe for concurrent use.
@@ -67,8 +62,9 @@ type Log struct {
 
 	mu        sync.Mutex
 	config    Config
-	appended  end   // its address excludes the open chunk
-	sealed    int64 // earlier bytes are covered by a journal record
+	meter     *quota.Meter // nil without a limit on bytes
+	appended  end          // its address excludes the open chunk
+	sealed    int64        // earlier bytes are covered by a journal record
 	committed end
 	stored    int64 // earlier bytes are fsynced in their files, or have expired
 	promised  int64 // what the journal's last record gives as stored
@@ -154,7 +150,7 @@ func (l *Log) Configure(c Config) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.config = c
-	c.reportChange()
+	l.reportChange()
 	if c.Suspended {
 		l.wakeReaders()
 		l.wakeCold()

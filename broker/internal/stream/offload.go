@@ -246,7 +246,7 @@ func (s *Set) recordOffloaded(files []offload.File) (recorded []offload.File, _ 
 		g := &l.segments[l.indexOf(&segments[i])]
 		g.offloaded = true
 		l.countOffloaded(g, 1)
-		l.config.reportChange()
+		l.reportChange()
 		s.unswept.add(l)
 		l.mu.Unlock()
 	}

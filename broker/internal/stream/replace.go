@@ -310,7 +310,7 @@ func (r *Replacement) exchange() (removed uint64) {
 	l.described = false
 	l.markDirty()
 	l.measure()
-	l.config.reportChange()
+	l.reportChange()
 	return removed
 }
 

@@ -125,7 +125,7 @@ func (l *Log) dropExpired(now int64, committed uint64) (files []segment, gone bo
 		l.forgetAborted(l.segments[0].first)
 		l.wakeReaders() // Kafka clients are told the new first offset
 		l.markDirty()
-		l.config.reportChange()
+		l.reportChange()
 	}
 	l.measure()
 	return files, gone

@@ -73,6 +73,11 @@ type Candidate struct {
 	ID      uint64
 	Rank    Rank
 	Expires int64 // Unix ms
+
+	VHost        string
+	VHostDeleted bool // of an object
+	Indivisible  bool // Evict always removes all of it
+
 	// Evict removes at least that many of Usage.Bytes, oldest first. Everything stands for the whole
 	// candidate. It must update the Account, and tolerate that the candidate is gone.
 	Evict func(bytes int64, why Cause)
@@ -102,24 +107,65 @@ func (a *Account) Enforce(candidates []Candidate, l Limits, now int64) (next int
 	}
 	sortForEviction(candidates, l)
 	bytes, why := l.excessBytes(used.Bytes)
-	entries, memory := excess(used.Entries, l.Entries), excess(used.Memory, l.Memory)
-	for _, c := range candidates {
-		switch {
-		case entries > 0 || memory >= c.Memory && memory > 0 || memory > 0 && c.Bytes == 0:
-			c.Evict(Everything, MemoryBound)
-		case bytes >= c.Bytes && c.Bytes > 0:
-			c.Evict(Everything, why)
-		case memory > 0:
-			share := int64(float64(c.Bytes) * float64(memory) / float64(c.Memory))
-			c.Evict(max(share, bytes, 1), MemoryBound)
-		case bytes > 0 && c.Bytes > 0:
-			c.Evict(bytes, why)
-		}
-		entries -= c.Entries
-		memory -= c.Memory
-		bytes -= c.Bytes
+	over := Usage{Entries: excess(used.Entries, l.Entries), Bytes: bytes, Memory: excess(used.Memory, l.Memory)}
+	spare := spareByVHost(candidates, l)
+	for i := range candidates {
+		c := &candidates[i]
+		s := spare[c.VHost]
+		freed := c.evict(Usage{Entries: min(over.Entries, s.Entries), Bytes: min(over.Bytes, s.Bytes), Memory: min(over.Memory, s.Memory)}, why, s.Bytes)
+		over, spare[c.VHost] = over.minus(freed), s.minus(freed)
+	}
+	// Only indivisible objects can remain in the way. The vhost that is furthest above its share yields.
+	slices.SortStableFunc(candidates, func(a, b Candidate) int { return cmp.Compare(spare[b.VHost].Bytes, spare[a.VHost].Bytes) })
+	for i := range candidates {
+		over = over.minus(candidates[i].evict(over, why, Everything))
 	}
 	return next
+}
+
+// spareByVHost returns what each vhost has beyond its protected share. The shares divide half of the
+// trash evenly, so that one vhost's removals cannot evict all of another's.
+func spareByVHost(candidates []Candidate, l Limits) map[string]Usage {
+	spare := map[string]Usage{}
+	for _, c := range candidates {
+		spare[c.VHost] = spare[c.VHost].minus(c.Negated())
+	}
+	if parts := 2 * int64(len(spare)); len(spare) > 1 {
+		share := Usage{Entries: l.Entries / parts, Bytes: min(l.Bytes, l.Room) / parts, Memory: l.Memory / parts}
+		for vhost, used := range spare {
+			spare[vhost] = used.minus(share)
+		}
+	}
+	return spare
+}
+
+func (u Usage) minus(o Usage) Usage {
+	return Usage{u.Entries - o.Entries, u.Messages - o.Messages, u.Bytes - o.Bytes, u.Memory - o.Memory}
+}
+
+// evict gives up as much of the candidate as an excess needs, and returns about how much that was. An
+// excess of bytes spares an indivisible candidate that is larger than maxBytes.
+func (c *Candidate) evict(over Usage, why Cause, maxBytes int64) (freed Usage) {
+	bytes := over.Bytes
+	switch {
+	case c.Usage == Usage{}:
+		return freed
+	case over.Entries > 0 || over.Memory > 0 && (over.Memory >= c.Memory || c.Bytes == 0):
+		bytes, why = Everything, MemoryBound
+	case bytes >= c.Bytes && c.Bytes > 0:
+	case over.Memory > 0:
+		share := int64(float64(c.Bytes) * float64(over.Memory) / float64(c.Memory))
+		bytes, why = max(share, bytes, 1), MemoryBound
+	case bytes <= 0 || c.Bytes == 0 || c.Indivisible && c.Bytes > maxBytes:
+		return freed
+	}
+	freed = Usage{Bytes: bytes, Memory: max(over.Memory, 0)}
+	if bytes >= c.Bytes || c.Indivisible {
+		bytes, freed = Everything, c.Usage
+	}
+	c.Evict(bytes, why)
+	c.Usage = c.minus(freed)
+	return freed
 }
 
 func excess(used, limit int64) int64 {

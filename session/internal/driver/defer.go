@@ -26,10 +26,13 @@ const MaxDeferred = 8 << 10
 // fatal.
 type deferral struct {
 	active     bool
-	onPublish  bool // waits for the publish gate, not for pending replies
-	stopped    bool // reading is paused with session.PauseHeld
-	checkAlarm bool // the next publish cannot have been in flight when the alarm began
-	incoming   int  // size of the incomplete frame after frames
+	onPublish  bool  // waits for the publish gate, not for pending replies
+	onLimit    bool  // with onPublish: waits for a limit of its vhost or user
+	limited    bool  // such limits apply in this turn
+	stopped    bool  // reading is paused with session.PauseHeld
+	checkAlarm bool  // the next publish cannot have been in flight when the alarm began
+	incoming   int   // size of the incomplete frame after frames
+	incomplete Class // of that frame
 	frames     []byte
 	failAt     int
 	fail       func()
@@ -39,6 +42,7 @@ type deferral struct {
 
 func (w *deferral) reset() {
 	w.active, w.onPublish, w.frames, w.failAt, w.fail, w.fatal = false, false, nil, 0, nil, nil
+	w.onLimit = false
 	w.armed.Store(false)
 }
 
@@ -67,7 +71,7 @@ func (d *Driver) syncReading() {
 
 // Gated reports whether the next frame must be offered to Defer.
 func (d *Driver) Gated() bool {
-	return d.conn != nil && (d.active || d.checkAlarm || d.reading.PublishesWait() || d.conn.Kept())
+	return d.conn != nil && (d.active || d.checkAlarm || d.limited || d.reading.PublishesWait() || d.conn.Kept())
 }
 
 // Waiting reports whether input is deferred or replies are pending. An error must then be reported
@@ -86,7 +90,7 @@ func (d *Driver) Defer(c Class, frame []byte) bool {
 				d.Throttle()
 			}
 		}
-		d.onPublish = d.blocks(c, len(frame))
+		d.onPublish = d.blocks(c, len(frame)) || !d.conn.Rests() && d.exceedsLimit(c)
 		if !d.onPublish && !d.conn.Rests() && (c != Barrier || !d.conn.Kept()) {
 			return false
 		}
@@ -113,7 +117,7 @@ func (d *Driver) blocks(c Class, n int) bool {
 	if d.conn == nil {
 		return false
 	}
-	return d.conn.AwaitsDisk() || (c == Publish || c == Content) && d.reading.PublishesWait() &&
+	return d.conn.AwaitsDisk() || (c == Publish || c == Content) && d.reading.Reasons()&gateReasons != 0 &&
 		!d.conn.MayPublish() && (c == Publish || !d.conn.Account().MayFinish(n))
 }
 
@@ -122,7 +126,8 @@ func (d *Driver) MayStream(n int) bool { return !d.active && !d.conn.Rests() && 
 
 // Incomplete applies the publish gate to an incomplete frame, of which n bytes were just consumed.
 func (d *Driver) Incomplete(c Class, n int) {
-	if !d.active && d.blocks(c, n) {
+	d.incomplete = c
+	if !d.active && (d.exceedsLimit(c) || d.blocks(c, n)) {
 		d.onPublish = true
 		d.begin()
 	}
@@ -174,7 +179,17 @@ func (d *Driver) begin() {
 
 // arm requests a replay. It checks the cause again, which may have ended before armed was set.
 func (d *Driver) arm() {
-	if d.armed.Store(true); d.onPublish && !d.blocks(Publish, 0) || !d.onPublish && !d.conn.Kept() {
+	d.armed.Store(true)
+	var waits bool
+	switch {
+	case d.onLimit:
+		waits = d.conn.Limits().Waits()
+	case d.onPublish:
+		waits = d.blocks(Publish, 0)
+	default:
+		waits = d.conn.Kept()
+	}
+	if !waits {
 		d.Answered()
 	}
 }
@@ -192,10 +207,12 @@ func (d *Driver) replay() {
 	}
 	frames, at, fail, fatal := d.frames, d.failAt, d.fail, d.fatal
 	if fail == nil && fatal == nil && len(frames) == 0 && d.blocks(Publish, 0) { // within a frame
+		d.onLimit = false
 		d.arm()
 		return
 	}
 	d.reset()
+	d.refreshLimits()
 	d.frames = frames[:0] // frames that are deferred again move to the front
 	d.replayFrames(frames[:at])
 	if fail != nil && d.Waiting() {
@@ -208,6 +225,9 @@ func (d *Driver) replay() {
 		fatal()
 	}
 	d.proto.EndTurn()
+	if d.limited && d.incomplete == Publish { // its rest may be the last part of a large frame, which passes the gate
+		d.Incomplete(Publish, 0)
+	}
 	if !d.active {
 		d.frames = nil
 		if d.conn != nil {

@@ -64,6 +64,8 @@ type Config struct {
 	Advisory bool
 	// AnnouncesMessages protocols split messages into frames, and call Announce themselves.
 	AnnouncesMessages bool
+	// AppliesLimits protocols use broker.Conn.Limits themselves, because they can tell a client to wait.
+	AppliesLimits bool
 
 	HandshakeTimeout time.Duration // 0: session.DefaultHandshakeTimeout
 	Pauses           *session.Pauses
@@ -78,7 +80,7 @@ type Driver struct {
 	log    *slog.Logger
 	ticket *admission.Ticket // nil after the login, or if the transport has none
 
-	advisory, announcesMessages bool
+	advisory, announcesMessages, appliesLimits bool
 
 	// Owned by the reader.
 	phase      phase
@@ -109,7 +111,7 @@ type Driver struct {
 // Init prepares a zero Driver and starts the handshake timeout.
 func (d *Driver) Init(o session.Outbox, b *broker.Broker, p Protocol, c Config) {
 	d.Outbox, d.b, d.proto, d.log = o, b, p, c.Log
-	d.advisory, d.announcesMessages = c.Advisory, c.AnnouncesMessages
+	d.advisory, d.announcesMessages, d.appliesLimits = c.Advisory, c.AnnouncesMessages, c.AppliesLimits
 	d.Info = broker.ConnInfo{
 		Protocol: c.Protocol, Name: fmt.Sprint(o.RemoteAddr(), " -> ", o.LocalAddr()),
 		Remote: o.RemoteAddr(), Local: o.LocalAddr(), Memory: c.Memory,
@@ -118,7 +120,7 @@ func (d *Driver) Init(o session.Outbox, b *broker.Broker, p Protocol, c Config) 
 		d.ticket = c.Ticket()
 	}
 	d.skipper, _ = o.(tickSkipper)
-	d.reading.Of(o, uint32(broker.PauseAlarm)|session.PauseThrottle, uint32(broker.PausePublish)|session.PauseThrottle, c.Pauses)
+	d.reading.Of(o, uint32(announced)|session.PauseThrottle, gateReasons|limitReasons, c.Pauses)
 	d.SetDeadline(&Deadline{After: cmp.Or(c.HandshakeTimeout, session.DefaultHandshakeTimeout)})
 }
 
@@ -150,9 +152,9 @@ func (d *Driver) Throttle() {
 
 // Pause implements broker.Peer.
 func (d *Driver) Pause(r broker.Reason) {
-	alarm := r & broker.PauseAlarm
+	alarm := r & announced
 	if d.advisory {
-		r &^= alarm
+		r &^= broker.PauseAlarm
 	}
 	if d.reading.Pause(uint32(r)); alarm != 0 && d.alarm.Or(uint32(alarm)) == 0 {
 		d.proto.Blocked(alarm)

@@ -94,6 +94,8 @@ func (d *Driver) turn(b []byte) (n, want int) {
 		defer d.ticket.Idle()
 	}
 	d.checkAlarm = d.checkAlarm || d.b.Budget().GraceOver()
+	d.refreshLimits()
+	d.incomplete = Pipelined
 	n, size := d.proto.Read(slices.Clip(b), d.seen) // Defer goes by the capacity of a frame
 	if d.conn != nil {
 		d.conn.Received(max(len(b)-d.seen, 0))
@@ -107,7 +109,7 @@ func (d *Driver) turn(b []byte) (n, want int) {
 	if !d.announcesMessages {
 		// A large frame is revisited whenever its buffer doubles, so that the memory is accounted for.
 		want = min(size, max(2*d.seen, flow.LargeMessage))
-		d.announceFrame(size, n > 0)
+		d.announceFrame(d.admittedSize(size), n > 0)
 	}
 	incoming := want
 	if size == 0 { // the size is unknown, or nothing is left

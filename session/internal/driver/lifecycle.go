@@ -40,6 +40,10 @@ func (d *Driver) Connect(peer broker.Peer) (*broker.Conn, *broker.Error) {
 	d.conn, d.registered, d.phase = c, c, open
 	d.checkAlarm, d.opened = c.Account().OpenedInAlarm(), time.Since(epoch)
 	d.shared.Store(c)
+	d.refreshLimits()
+	if d.advisory {
+		c.Limits().Warn()
+	}
 	d.endAdmission()
 	d.SetDeadline(nil)
 	d.Log(slog.LevelInfo, "connection open")
@@ -101,6 +105,7 @@ func (d *Driver) Detach() {
 	d.reset()
 	d.b.HoldGuest(&d.guest, -d.guest)
 	d.conn, d.suspended, d.kept = nil, false, nil
+	d.limited = false
 	d.shared.Store(nil)
 	d.SetHeartbeat(0, 0)
 	d.SetDeadline(nil)

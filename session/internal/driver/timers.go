@@ -33,6 +33,7 @@ type timers struct {
 	expired            atomic.Bool  // a deadline has passed
 	deadline           atomic.Pointer[Deadline]
 	upload             upload
+	reassured          int64 // owned by OnTick
 }
 
 // Deadline limits a handshake.
@@ -119,6 +120,7 @@ func (d *Driver) checkTimers(now int64) {
 		return
 	case paused&^session.PauseBacklog != 0:
 		d.excused.Store(now)
+		d.reassure(now, timeout)
 	case paused != 0:
 		// The socket of a slow reader can take no output for minutes, while its heartbeats wait unread.
 		d.excused.Store(max(d.excused.Load(), d.LastWrite(), d.lastArrival()))
@@ -172,6 +174,9 @@ func (d *Driver) checkUpload(now int64, paused uint32) {
 		return
 	}
 	size, cause := c.Account().Obstructs()
+	if c.Limits().BlockedBy() != nil { // it has interleaved two messages, and other vhosts must not wait with it
+		paused = 0
+	}
 	if u.completed.Swap(false) || cause == nil || paused&^session.PauseBacklog != 0 {
 		u.start, u.due = 0, 0
 		return

@@ -66,11 +66,11 @@ func (e *Endpoint) gate(class driver.Class, size int) driver.Class {
 }
 
 // runDeferred executes the frames that a client sent just before it closed the socket. Neither
-// protocol makes a client wait for a response first. An alarm still stops publishes.
+// protocol makes a client wait for a response first. An alarm or a full vhost still stops publishes.
 func (e *Endpoint) runDeferred() {
 	for b := e.Deferred(); len(b) > 0 && !e.closing; {
 		size, class, _ := e.proto.Measure(b, 0)
-		if class != driver.Publish || !e.Broker.Alarmed() {
+		if class != driver.Publish || !e.Broker.Alarmed() && e.Conn.Limits().FullVHost() == nil {
 			e.check(e.proto.Handle(b[:size]))
 		}
 		b = b[size:]

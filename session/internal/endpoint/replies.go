@@ -107,8 +107,11 @@ func (e *Endpoint) Notifying() bool {
 func (e *Endpoint) HasReplied() bool {
 	e.Lock()
 	defer e.Unlock()
-	return e.sent > 0
+	return e.HasRepliedLocked()
 }
+
+// HasRepliedLocked is HasReplied with the outbox locked.
+func (e *Endpoint) HasRepliedLocked() bool { return e.sent > 0 }
 
 // Stage sends a frame now. The outbox must be locked, as for all methods below.
 func (e *Endpoint) Stage(frame []byte) {

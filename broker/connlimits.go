@@ -1,0 +1,112 @@
+package broker
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/firemq/firemq/internal/quota"
+)
+
+// This file connects a connection to package quota. The session's driver applies the rates and the
+// vhost's limit on bytes before a message begins. A limit on a prefix needs the message's route, so
+// such a message waits like one that does not fit on the disk; see diskwait.go.
+
+// Limits returns the connection's share of its vhost's and its user's limits. Its type is internal to
+// FireMQ.
+func (c *Conn) Limits() *quota.Client { return &c.limits }
+
+// limitedConn is a connection as a quota.Connection.
+type limitedConn Conn
+
+func (c *limitedConn) SetBlocked(on bool)   { c.setPause(PauseQuota, on) }
+func (c *limitedConn) SetThrottled(on bool) { c.setPause(PauseRate, on) }
+
+func (c *limitedConn) setPause(r Reason, on bool) {
+	if on {
+		c.peer.Pause(r)
+	} else {
+		c.peer.Resume(r)
+	}
+}
+
+func (c *limitedConn) Deliveries() (received, unacked bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.peer.Lock()
+	defer c.peer.Unlock()
+	for _, ch := range c.channels {
+		if ch.unacked.Len() > 0 || ch.txOps.Load() > 0 {
+			return true, true
+		}
+		// Kafka and the stream protocol only read streams, which frees no space.
+		received = received || ch.stats.Delivered() > ch.streamDeliveries()
+	}
+	return received, false
+}
+
+// streamDeliveries requires the outbox lock.
+func (ch *Channel) streamDeliveries() uint64 {
+	byType := ch.copyTypes()
+	return byType.Stream.Delivered()
+}
+
+// mayStoreIn applies the limits on prefixes, and blocks the connection if it fails. Any goroutine may
+// call it, with no lock held.
+func (c *Conn) mayStoreIn(queues ...*Queue) bool {
+	var target *quota.Meter
+	for _, q := range queues {
+		if meter := q.Meter(); meter != nil && target.Drains() {
+			target = meter
+		}
+	}
+	c.limits.RoutedTo(target)
+	return !slices.ContainsFunc(queues, func(q *Queue) bool {
+		return q.Meter().Full() != nil && !q.isDeleted() && !c.limits.AdmitTo(q.Meter())
+	})
+}
+
+func (c *Conn) mayStore(messages []footprint) bool {
+	return !slices.ContainsFunc(messages, func(m footprint) bool { return !c.mayStoreIn(m.queues...) })
+}
+
+// BlockedBy returns the reason if the connection waits at a limit on bytes, and otherwise "".
+func (c *Conn) BlockedBy() string {
+	if s := c.limits.BlockedBy(); s != nil {
+		return s.Reason()
+	}
+	return ""
+}
+
+// AwaitLimits admits one publish on a connection from ActFor. It waits for the publish rates until ctx
+// ends. Error: ResourceError.
+func (c *Conn) AwaitLimits(ctx context.Context) *Error {
+	for c.limits.Refresh() {
+		if s := c.limits.FullVHost(); s != nil {
+			return refuse(ResourceError, "%s", s.Reason())
+		}
+		delay := c.limits.Delay()
+		if delay == 0 {
+			break
+		}
+		select {
+		case <-time.After(delay):
+		case <-ctx.Done():
+			return refuse(ResourceError, "vhost '%s' or user '%s' has reached its limit on the publish rate; publish more slowly, or raise the limit",
+				c.vhost.name, c.User())
+		}
+	}
+	return nil
+}
+
+// checkLimits refuses a copy or a move that would add to a full space. An undo is never refused.
+func (x *transfer) checkLimits(to *Queue) *Error {
+	source := x.from.Meter()
+	if x.Deed == Copy {
+		source = nil
+	}
+	if s := to.Meter().FullWithout(source); s != nil && x.trash == nil {
+		x.stopped[to] = refuse(ResourceError, "%s", s.Reason())
+	}
+	return x.stopped[to]
+}

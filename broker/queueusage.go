@@ -1,0 +1,186 @@
+package broker
+
+import (
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/firemq/firemq/broker/internal/store"
+	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/internal/quota"
+	"github.com/firemq/firemq/internal/usage"
+)
+
+// This file measures what one queue stores, for the usage report and for the limits on bytes.
+
+// queueLock is Queue.mu. Under a limit on bytes, each unlock reports the queue's size, so no path that
+// adds or removes messages can miss that.
+type queueLock struct {
+	sync.Mutex
+	metered atomic.Pointer[meteredQueue] // nil without a limit
+}
+
+type meteredQueue struct {
+	q     *Queue
+	meter *quota.Meter
+}
+
+func (l *queueLock) Unlock() {
+	if m := l.metered.Load(); m != nil && !m.q.IsStream() { // a stream's log sets its meter
+		m.meter.SetConsumers(m.q.consumers.Len() > 0, m.q.sm.Unacked() > 0 && !m.q.deleted)
+		m.meter.Set(m.q.stored().Total())
+	}
+	l.Mutex.Unlock()
+}
+
+// Meter returns nil unless a limit on bytes covers the queue. Its type is internal to FireMQ.
+func (q *Queue) Meter() *quota.Meter {
+	if m := q.mu.metered.Load(); m != nil {
+		return m.meter
+	}
+	return nil
+}
+
+// setMeter replaces the queue's meter. q.mu must be held, unless the queue is new.
+func (q *Queue) setMeter(newMeter func(name string) *quota.Meter) {
+	_, name := q.usageName()
+	if q.IsStream() && strings.HasPrefix(name, "~amq.") { // a partition of a topic with a reserved name
+		name = name[1:]
+	}
+	meter := newMeter(name)
+	var metered *meteredQueue
+	if meter != nil {
+		metered = &meteredQueue{q, meter}
+	}
+	q.mu.metered.Store(metered)
+	if q.IsStream() {
+		q.stream.Log.SetMeter(meter)
+	}
+}
+
+func (q *Queue) usageName() (usage.Kind, string) {
+	switch q.role {
+	case roleStream:
+		return usage.Stream, q.name
+	case roleHolder:
+		return usage.Exchange, q.heldExchange()
+	case roleState:
+		return usage.ProtocolState, ""
+	}
+	return usage.Queue, q.name
+}
+
+// The methods from here to usage require q.mu.
+
+// stored returns the bytes that count toward a limit. Those of a deleted queue belong to the trash.
+func (q *Queue) stored() (b usage.Bytes) {
+	switch {
+	case q.deleted:
+	case q.role == roleStream:
+		b[usage.InStream] = q.stream.Log.LocalBytes()
+	case q.role == roleState:
+		records, bytes := q.records.Size()
+		b[usage.Protocol] = bytes + q.overhead.Of(records)
+	default:
+		retained, retainedBytes := q.sm.Retained()
+		b[usage.Ready] = q.sm.Bytes() + q.overhead.Of(q.sm.Len())
+		b[usage.Unacked] = q.sm.UnackedBytes() + q.overhead.Of(q.sm.Unacked())
+		b[usage.Delayed] = q.sm.DelayedBytes() + q.overhead.Of(q.sm.Delayed())
+		b[usage.DeadLetters] = retainedBytes + q.limboBytes + q.overhead.Of(retained+q.limbo)
+	}
+	if q.role == roleHolder {
+		return usage.Bytes{usage.Held: b.Total()}
+	}
+	return b
+}
+
+func (q *Queue) storedMessages() int {
+	retained, _ := q.sm.Retained()
+	return q.ready() + q.sm.Unacked() + q.sm.Delayed() + retained + q.limbo
+}
+
+// countLimbo adds an entry to Queue.limbo if n is 1, and takes it out if n is -1.
+func (q *Queue) countLimbo(e *queue.Entry, n int) {
+	q.limbo += n
+	q.limboBytes += int64(n) * int64(e.Size)
+}
+
+// overheadOf returns what a message takes beyond its body of size bytes.
+func overheadOf(m *message.Message, size uint32) int64 { return store.RecordSize(m, 1) - int64(size) }
+
+// noteAdded follows the enqueuing of messages with a total overhead, and its effects.
+func (q *Queue) noteAdded(t *turn, added int, overhead int64) {
+	if !q.overhead.Matches(added, overhead) {
+		q.overhead.Add(added, overhead, q.storedMessages())
+	}
+	if meter := q.Meter(); meter != nil && t.belowLimits {
+		meter.SetAdmitted(q.stored().Total())
+	}
+}
+
+// usage returns the queue's part of a report, before usage.Report.AttributeDisk.
+func (q *Queue) usage() usage.Object {
+	c := q.counts()
+	o := usage.Object{Published: c.Stats.Publish, Delivered: c.Stats.Delivered(), Shared: q.sharesRecords}
+	o.Kind, o.Name = q.usageName()
+	o.Messages, o.Stored = int64(q.storedMessages()), q.stored()
+	o.Memory = c.Memory.Index + c.Memory.Queues + q.sm.Resident()
+	switch {
+	case !q.b.store.Durable():
+		o.Memory += o.Stored[usage.InStream] + o.Stored[usage.Unacked]
+	case q.role == roleQueue:
+		o.Disk = min(c.JournalBytes()+q.overhead.Of(max(c.Persistent, c.PagedOut)), o.Stored.Total())
+	default:
+		o.Disk = o.Stored.Total()
+	}
+	if c.Stream != nil {
+		o.Offloaded = c.Stream.OffloadedBytes
+	}
+	return o
+}
+
+// overheadSamples is how many ready messages, and how many delayed ones, measureOverhead reads.
+const overheadSamples = 9
+
+// measureOverhead reads a few recovered messages, whose overhead no checkpoint has. Without it, each
+// restart would let messages with large headers fill a limit again. It waits for the disk.
+func (q *Queue) measureOverhead() {
+	var entries []queue.Entry
+	q.mu.Lock()
+	if q.unmeasured && !q.deleted {
+		for _, delayed := range []bool{false, true} {
+			var some []queue.Entry
+			q.sm.Browse(new(queue.Before(delayed)), overheadSamples, &some)
+			entries = append(entries, some...)
+		}
+	}
+	q.unmeasured = false
+	q.mu.Unlock()
+
+	var samples []int64
+	for _, e := range entries {
+		if e.Pos == 0 {
+			continue
+		}
+		m, err := q.b.store.Load(e.Pos)
+		if err != nil { // it has been consumed, or a consumer's read reports the error
+			continue
+		}
+		samples = append(samples, overheadOf(m, e.Size))
+		m.Release()
+	}
+	if len(samples) == 0 {
+		return
+	}
+	slices.Sort(samples)
+	journal, _ := q.b.store.Stats()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	// The journal's size bounds the error if the first messages are not typical.
+	q.overhead.Add(1, min(samples[len(samples)/2], journal.LiveSize/int64(max(q.persistent, 1))), 1)
+	if meter := q.Meter(); meter != nil {
+		meter.SetAdmitted(q.stored().Total())
+	}
+}

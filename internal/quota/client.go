@@ -1,0 +1,299 @@
+package quota
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/firemq/firemq/internal/monotonic"
+)
+
+// maxSleep is how soon a throttled client notices that its limit has changed.
+const maxSleep = time.Second
+
+// Connection is the connection behind a Client. Any goroutine may call its methods.
+type Connection interface {
+	// SetBlocked and SetThrottled report the beginning and the end of a wait for space or for a rate.
+	SetBlocked(on bool)
+	SetThrottled(on bool)
+	// Deliveries reports whether it has received any message, and whether one is unacknowledged.
+	Deliveries() (received, unacked bool)
+}
+
+// Client applies the limits of a vhost and a user to one connection. Its methods belong to the
+// connection's reader, unless noted otherwise.
+type Client struct {
+	conn   Connection
+	owners [2]*Owner // the vhost and the user
+
+	active bool                      // see Refresh
+	ticket bool                      // the next message is admitted
+	shares *[2][len(rateNames)]Share // by owner; nil until it has had a limit
+
+	advisory  bool        // its protocol asks it to stop, so publishes can be in flight; immutable
+	warned    atomic.Bool // it was asked before it could publish
+	onReserve atomic.Bool // see UsedReserve
+	routed    atomic.Bool // see RoutedTo
+	target    atomic.Pointer[Meter]
+	sinceAck  atomic.Int64 // bytes that it has published on a reserve
+
+	mu        sync.Mutex            // orders the calls of conn; taken before Owner.mu
+	blockedBy atomic.Pointer[Space] // changes under mu, like throttled
+	throttled atomic.Bool
+	timer     *time.Timer
+	closed    bool
+}
+
+// Open initialises a client.
+func (c *Client) Open(conn Connection, vhost, user *Owner, advisory bool) {
+	c.conn, c.owners, c.advisory = conn, [2]*Owner{vhost, user}, advisory
+}
+
+// Warn blocks a new connection if its vhost is full. An advisory protocol then publishes nothing, so
+// its other requests do not wait behind a publish.
+func (c *Client) Warn() {
+	if s := c.FullVHost(); s != nil {
+		c.warned.Store(true)
+		c.Block(s)
+	}
+}
+
+// FullVHost returns the space of the whole vhost if that is full, and otherwise nil.
+func (c *Client) FullVHost() *Space {
+	if s := c.owners[0].current().whole; s.Full() {
+		return s
+	}
+	return nil
+}
+
+// Close ends the client's waits without resuming it, and gives up its booked turns.
+func (c *Client) Close() {
+	if c.shares != nil {
+		for i := range c.shares {
+			c.useRates(i, &noLimits, monotonic.Nanos())
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.closed = true
+	if c.timer != nil {
+		c.timer.Stop()
+	}
+	if c.BlockedBy() != nil {
+		c.owners[0].removeWaiter(c)
+	}
+}
+
+// Refresh reports whether any limit applies. It must precede each turn of the connection.
+func (c *Client) Refresh() bool {
+	c.active = c.owners[0].limits.Load() != nil || c.owners[1].limits.Load() != nil
+	if c.active && c.shares == nil {
+		c.shares = new([2][len(rateNames)]Share)
+	}
+	return c.active
+}
+
+// Active returns the last result of Refresh. Admit, Delay and Published require that it is true.
+func (c *Client) Active() bool { return c.active }
+
+// Admit reports whether the connection may begin a message. Otherwise it waits; see Waits. The
+// result holds until Published, so the parts of one message can each ask.
+func (c *Client) Admit() bool {
+	if c.ticket {
+		return true
+	}
+	if c.throttled.Load() || !c.enter(c.FullVHost()) {
+		return false
+	}
+	delay := c.Delay()
+	if delay > 0 {
+		c.throttle(delay)
+	}
+	c.ticket = delay == 0
+	return c.ticket
+}
+
+// Admitted reports whether Admit has accepted a message that is not published yet.
+func (c *Client) Admitted() bool { return c.ticket }
+
+// AdmitTo applies the limits on prefixes to a routed message, which must wait if it fails. Any
+// goroutine may call it.
+func (c *Client) AdmitTo(m *Meter) bool {
+	for s := m.first(); s != nil && s.prefix != ""; s = s.parent {
+		if !c.enter(s) {
+			return false
+		}
+	}
+	return true
+}
+
+// enter blocks the client unless it may add to a space.
+func (c *Client) enter(s *Space) bool {
+	if !s.Full() {
+		return true
+	}
+	admitted := c.mayUseReserve(s)
+	if !admitted {
+		admitted = c.Block(s) && c.mayFinishInFlight(s)
+	}
+	if admitted {
+		c.onReserve.Store(true)
+	}
+	return admitted
+}
+
+// mayUseReserve keeps the second half of the reserve for clients that acknowledge, because a consumer
+// that only publishes would take all of it.
+func (c *Client) mayUseReserve(s *Space) bool {
+	const sharesPerAck = 32
+	reserve, drawn := Reserve(s.limit.Load()), s.drawn.Load()
+	if drawn >= reserve {
+		return false
+	}
+	received, unacked := c.conn.Deliveries()
+	switch {
+	case unacked && c.sinceAck.Load() < reserve/sharesPerAck:
+		return true
+	case received:
+		return drawn < reserve/2
+	case s.working.Load() == 0:
+		return false
+	}
+	// It may publish the results of a consumer that has another connection. Its destination shows whether
+	// that would free any space.
+	if target := c.target.Load(); c.routed.Load() && (target == nil || !target.space.retired.Load()) {
+		return target.Drains() && drawn < reserve/2
+	}
+	return drawn < reserve/4
+}
+
+// RoutedTo notes a destination of the latest message: one that does not drain, if it has such. Any
+// goroutine may call it.
+func (c *Client) RoutedTo(m *Meter) {
+	if c.target.Load() != m || !c.routed.Load() {
+		c.target.Store(m)
+		c.routed.Store(true)
+	}
+}
+
+// mayFinishInFlight admits what a client has sent before it was asked to stop, so that its acks do not
+// wait behind that.
+func (c *Client) mayFinishInFlight(s *Space) bool {
+	if !c.advisory || c.warned.Load() {
+		return false
+	}
+	quarters := int64(1)
+	if _, unacked := c.conn.Deliveries(); unacked {
+		quarters = 3
+	}
+	return s.drawn.Load() < Reserve(s.limit.Load())/4*quarters
+}
+
+// Block marks the client as waiting until it may add to s. It fails if the client is closed. Any
+// goroutine may call it.
+func (c *Client) Block(s *Space) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.closed && c.BlockedBy() == nil {
+		c.blockedBy.Store(s)
+		c.conn.SetBlocked(true)
+		s.owner.addWaiter(c, s)
+	}
+	return !c.closed
+}
+
+func (c *Client) unblock(s *Space) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.closed && c.BlockedBy() == s {
+		s.owner.removeWaiter(c)
+		c.blockedBy.Store(nil)
+		c.warned.Store(false)
+		c.conn.SetBlocked(false)
+	}
+}
+
+// Delay books the client's next turn at its rates. If the result is positive, the caller waits that
+// long and asks again.
+func (c *Client) Delay() time.Duration {
+	var longest time.Duration
+	var counter *atomic.Int64
+	now := monotonic.Nanos()
+	for i, o := range c.owners {
+		c.useRates(i, o.current(), now)
+		for j := range c.shares[i] {
+			if delay := c.shares[i][j].Delay(now); delay > longest {
+				longest, counter = delay, &o.throttled[j]
+			}
+		}
+	}
+	longest = min(longest, maxSleep)
+	if counter != nil {
+		counter.Add(int64(longest))
+	}
+	return longest
+}
+
+func (c *Client) useRates(owner int, l *limits, now int64) {
+	for j, r := range l.rates {
+		c.shares[owner][j].Use(r, now)
+	}
+}
+
+func (c *Client) throttle(delay time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.throttled.Store(true)
+	c.conn.SetThrottled(true)
+	if c.timer == nil {
+		c.timer = time.AfterFunc(delay, c.endThrottle)
+	} else {
+		c.timer.Reset(delay)
+	}
+}
+
+func (c *Client) endThrottle() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.throttled.Store(false)
+	if !c.closed {
+		c.conn.SetThrottled(false)
+	}
+}
+
+// Published charges messages with a total size to the rates.
+func (c *Client) Published(messages, bytes int64) {
+	c.ticket = false
+	if c.onReserve.Load() {
+		c.sinceAck.Add(bytes)
+	}
+	now := monotonic.Nanos()
+	for i := range c.shares {
+		for j, amount := range [len(rateNames)]int64{messages, bytes} {
+			c.shares[i][j].Take(amount, now)
+		}
+	}
+}
+
+// Acked renews the client's share of the reserves.
+func (c *Client) Acked() {
+	if c.active {
+		c.sinceAck.Store(0)
+	}
+}
+
+// UsedReserve reports whether a message that is not stored yet may have been admitted on a reserve.
+func (c *Client) UsedReserve() bool { return c.onReserve.Load() }
+
+// EndTurn must follow when all published messages are stored.
+func (c *Client) EndTurn() {
+	if c.active && !c.ticket {
+		c.onReserve.Store(false)
+	}
+}
+
+// Waits reports whether a call of Connection will end a wait. Any goroutine may call it.
+func (c *Client) Waits() bool { return c.BlockedBy() != nil || c.throttled.Load() }
+
+// BlockedBy returns the space that the client waits for, or nil. Any goroutine may call it.
+func (c *Client) BlockedBy() *Space { return c.blockedBy.Load() }

@@ -1,0 +1,241 @@
+// Package quota enforces the limits of vhosts and users on stored bytes and on the publish rate.
+//
+// An Owner has the limits. Each object reports its size through a Meter, and each connection asks its
+// Client before it begins a message.
+//
+// Invariants:
+//   - A limit only makes publishers wait. Nothing here refuses or removes a stored message.
+//   - A message that has begun is never stopped, because it holds memory that other vhosts need.
+//   - Timers run only while a client waits, so idle owners cause no work.
+//   - An owner without limits has no Space, Rate or Meter.
+package quota
+
+import (
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/firemq/firemq/internal/monotonic"
+)
+
+const (
+	// A review follows a change after reviewDelay, and after reviewCost more for each waiting client.
+	reviewDelay = 2 * time.Millisecond
+	reviewCost  = 50 * time.Microsecond
+	// logInterval is the least time between two warnings about one Space.
+	logInterval = time.Minute
+)
+
+// rateNames orders the rates of an owner.
+var rateNames = [...]string{MaxRate, MaxByteRate}
+
+// Owner is a vhost or a user. It is safe for concurrent use, but calls of Configure and NewMeter must
+// not overlap.
+type Owner struct {
+	name string
+	log  *slog.Logger
+
+	limits      atomic.Pointer[limits]       // nil if it has none
+	throttled   [len(rateNames)]atomic.Int64 // ns for which clients have waited
+	wantsReview atomic.Bool                  // clients wait, and no review is scheduled; changes under mu
+
+	mu        sync.Mutex // a leaf
+	waiting   map[*Client]*Space
+	scheduled bool
+}
+
+// limits is immutable.
+type limits struct {
+	rates  [len(rateNames)]*Rate
+	spaces map[string]*Space // by prefix
+	whole  *Space            // that of the empty prefix
+}
+
+var noLimits limits
+
+// NewOwner returns an owner without limits.
+func NewOwner(name string, log *slog.Logger) *Owner { return &Owner{name: name, log: log} }
+
+func (o *Owner) current() *limits {
+	if l := o.limits.Load(); l != nil {
+		return l
+	}
+	return &noLimits
+}
+
+// Configure applies the values of all limits. If the set of spaces changes, it first calls remeter,
+// which must give each object a new Meter and set its size.
+func (o *Owner) Configure(values map[string]int, remeter func(newMeter func(name string) *Meter)) {
+	old := o.current()
+	if old == &noLimits && !HasExtensions(values) {
+		return
+	}
+	next := &limits{spaces: old.spaces}
+	for i, name := range rateNames {
+		switch perSecond := float64(values[name]); {
+		case perSecond <= 0:
+		case old.rates[i] != nil && old.rates[i].perSecond == perSecond:
+			next.rates[i] = old.rates[i]
+		default:
+			next.rates[i] = NewRate(perSecond, Burst)
+		}
+	}
+	sizes := sizesByPrefix(values)
+	replaced := !maps.EqualFunc(sizes, old.spaces, func(int64, *Space) bool { return true })
+	if replaced {
+		o.createSpaces(next, sizes)
+		remeter(next.newMeter)
+	}
+	next.whole = next.spaces[""]
+
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for prefix, s := range next.spaces {
+		s.setLimit(sizes[prefix])
+	}
+	if next.rates == noLimits.rates && len(next.spaces) == 0 {
+		next = nil
+	}
+	o.limits.Store(next)
+	if replaced {
+		for _, s := range old.spaces {
+			s.retired.Store(true)
+			s.setFull(false)
+		}
+	}
+	o.scheduleReview()
+}
+
+func sizesByPrefix(values map[string]int) map[string]int64 {
+	sizes := map[string]int64{}
+	for name, value := range values {
+		prefix, isPrefix := strings.CutPrefix(name, PrefixBytes)
+		switch {
+		case value < 0:
+		case name == MaxBytes:
+			sizes[""] = int64(value)
+		case isPrefix && prefix != "":
+			sizes[prefix] = int64(value)
+		}
+	}
+	return sizes
+}
+
+func (o *Owner) createSpaces(l *limits, sizes map[string]int64) {
+	l.spaces = map[string]*Space{}
+	for _, prefix := range slices.Sorted(maps.Keys(sizes)) { // a parent sorts before its children
+		s := &Space{owner: o, prefix: prefix, parent: l.covering(prefix)}
+		s.limit.Store(sizes[prefix])
+		l.spaces[prefix] = s
+	}
+}
+
+// covering returns the space with the longest prefix of a name, or nil.
+func (l *limits) covering(name string) *Space {
+	for end := len(name); end >= 0 && len(l.spaces) > 0; end-- {
+		if s := l.spaces[name[:end]]; s != nil {
+			return s
+		}
+	}
+	return nil
+}
+
+func (l *limits) newMeter(name string) *Meter {
+	if s := l.covering(name); s != nil {
+		return &Meter{space: s}
+	}
+	return nil
+}
+
+// NewMeter returns the Meter of a new object, or nil if no limit covers its name.
+func (o *Owner) NewMeter(name string) *Meter { return o.current().newMeter(name) }
+
+func (o *Owner) addWaiter(c *Client, s *Space) {
+	now := monotonic.Nanos()
+	o.mu.Lock()
+	if o.waiting == nil {
+		o.waiting = map[*Client]*Space{}
+	}
+	o.waiting[c] = s
+	o.scheduleReview() // the space may have changed since the client's check
+	warn := s.loggedAt == 0 || now-s.loggedAt > int64(logInterval)
+	if warn {
+		s.loggedAt = now
+	}
+	o.mu.Unlock()
+	if warn {
+		o.log.Warn("vhost limit reached; its publishers are blocked until messages are consumed or the limit is raised",
+			"vhost", o.name, "limit", s.Name(), "max_bytes", s.limit.Load(), "stored_bytes", s.used.Load())
+	}
+}
+
+func (o *Owner) removeWaiter(c *Client) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	delete(o.waiting, c)
+}
+
+// scheduleReview requires o.mu. The review needs another goroutine, because the caller holds a queue's lock.
+func (o *Owner) scheduleReview() {
+	if o.wantsReview.Load() {
+		o.wantsReview.Store(false)
+	}
+	if len(o.waiting) > 0 && !o.scheduled {
+		o.scheduled = true
+		time.AfterFunc(reviewDelay+time.Duration(len(o.waiting))*reviewCost, o.review)
+	}
+}
+
+// review resumes the clients that may publish now. Their order is random, so that the fastest one does
+// not take the freed space each time.
+func (o *Owner) review() {
+	o.mu.Lock()
+	o.scheduled = false
+	o.wantsReview.Store(true)
+	waiting := maps.Clone(o.waiting)
+	o.mu.Unlock()
+	for c, s := range waiting {
+		if !s.Full() || c.mayUseReserve(s) {
+			c.unblock(s)
+		}
+	}
+}
+
+// Status describes one limit and its use.
+type Status struct {
+	Name      string
+	Max, Used int64         // Used is 0 for a rate
+	Reached   bool          // clients wait or are refused
+	Blocked   int           // the connections that wait for space
+	Throttled time.Duration // for which connections have waited for a rate, in total
+}
+
+// Status lists the owner's spaces and rates in no order.
+func (o *Owner) Status() (list []Status) {
+	l := o.limits.Load()
+	if l == nil {
+		return nil
+	}
+	for i, r := range l.rates {
+		if r != nil {
+			list = append(list, Status{
+				Name: rateNames[i], Max: int64(r.perSecond), Throttled: time.Duration(o.throttled[i].Load()),
+				Reached: r.Take(0, monotonic.Nanos()-int64(Burst/2)) > 0, // most of the burst is used
+			})
+		}
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	blocked := map[*Space]int{}
+	for _, s := range o.waiting {
+		blocked[s]++
+	}
+	for _, s := range l.spaces {
+		list = append(list, Status{Name: s.Name(), Max: s.limit.Load(), Used: s.used.Load(), Reached: s.Full(), Blocked: blocked[s]})
+	}
+	return list
+}
