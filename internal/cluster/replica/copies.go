@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"github.com/firemq/firemq/internal/vfs"
@@ -145,6 +146,7 @@ func (s *Store) Collect(index uint64, current []File) (pinned bool, err error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.shortLived = slices.DeleteFunc(s.shortLived, func(f File) bool { return f.ID <= index && !keep[f.ID] })
 	for id := range s.copies {
 		if id <= index && !keep[id] && s.pins[id] == 0 {
 			s.forgetCopy(id)
