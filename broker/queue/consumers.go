@@ -46,11 +46,11 @@ type consumers struct {
 	turns  int     // consumers in state taking
 	takers int     // those of them that have room
 	ranks  []*rank // the highest priority first
-	plain  rank    // one of them: while all consumers have one priority, no memory but this is needed
 	room   [1]*rank
 	// from: no rank before this index has a taking consumer. A step over one that has none is all
 	// that many different priorities cost.
-	from int
+	from  int
+	plain rank // one of them: while all consumers have one priority, no memory but this is needed
 
 	n         int
 	exclusive int

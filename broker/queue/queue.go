@@ -270,6 +270,9 @@ type Queue struct {
 // it ahead.
 const HotBytes = unsafe.Offsetof(Queue{}.consumers) + unsafe.Offsetof(consumers{}.n)
 
+// WarmBytes is HotBytes without the list of registered consumers, which no message needs.
+const WarmBytes = unsafe.Offsetof(Queue{}.consumers) + unsafe.Offsetof(consumers{}.plain) + unsafe.Offsetof(rank{}.first)
+
 // Init makes an empty queue of a zero one, before anything else.
 func (q *Queue) Init(cfg Config) {
 	q.nextSeq = 1
