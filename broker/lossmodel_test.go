@@ -25,10 +25,14 @@ func TestSimulationOfLosses(t *testing.T) {
 		for _, name := range modelQueues {
 			m.declareRandom(name)
 		}
+		if seed%2 == 0 {
+			m.ok(m.b.ReplaceVHostLimits("/", Limits{"max-bytes": 500, "max-bytes:dead": 1 << 30}))
+		}
 		m.messages = m.survey()
 		for range 150 {
 			m.run(m.randomStep())
 			m.checkTrash()
+			m.checkUsage()
 		}
 		m.checkRestore()
 	})

@@ -124,7 +124,7 @@ func TestChannelsOpenedAndClosedLeaveNothing(t *testing.T) {
 	}
 	b.connMu.Lock()
 	defer b.connMu.Unlock()
-	if u := b.usage["guest"]; *u != (usage{1, 1}) {
+	if u := b.usage["guest"]; *u != (userCounts{1, 1}) {
 		t.Errorf("usage %+v", *u)
 	}
 }

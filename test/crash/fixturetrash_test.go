@@ -87,7 +87,7 @@ func (s *session) fillTrash(part string) {
 
 func TestOlderDataGetsTheTrashOnlyOnRequest(t *testing.T) {
 	data := fixture(t, "format12-acls")
-	const raised = `{"format":13,"trash":true}`
+	const raised = `{"format":13,"acls":true,"trash":true}`
 	for _, run := range []struct {
 		keep, marker string
 		kept         bool

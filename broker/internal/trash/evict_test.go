@@ -29,13 +29,49 @@ func TestOrderOfEvictions(t *testing.T) {
 		for i, rank := range []Rank{Requested, Incidental, Routine, Processed, Requested} {
 			id, used := a.NewID(), Usage{Entries: 1, Bytes: int64(10 + i/4*10), Memory: 1}
 			a.Add(used)
-			candidates = append(candidates, Candidate{used, id, rank, int64(id), func(bytes int64, why Cause) {
+			candidates = append(candidates, Candidate{Usage: used, ID: id, Rank: rank, Expires: int64(id), Evict: func(bytes int64, why Cause) {
 				log = append(log, fmt.Sprintf("%d:%d:%s", id, min(bytes, used.Bytes), why))
 			}})
 		}
 		next := a.Enforce(candidates, c.limits, c.now)
 		if got := strings.Join(log, " "); got != c.want || next != c.now+1 {
 			t.Errorf("%s: evicted %q, want %q; next expiry %d", c.name, got, c.want, next)
+		}
+	}
+}
+
+func TestOneVHostCannotEvictAllOfAnother(t *testing.T) {
+	const none = Everything
+	for _, c := range []struct {
+		limits      Limits
+		size, keeps int64
+		indivisible bool
+	}{
+		{Limits{none, 100, none, none}, 20, 20, false},
+		{Limits{none, 100, none, none}, 60, 25, false},
+		{Limits{none, 100, none, none}, 60, 60, true},
+		{Limits{10, none, none, none}, 20, 20, false},
+		{Limits{none, none, 10, none}, 20, 20, false},
+	} {
+		var a Account
+		var candidates []Candidate
+		left := map[string]int64{}
+		add := func(vhost string, rank Rank, bytes int64) {
+			used := Usage{Entries: 1, Bytes: bytes, Memory: 1}
+			a.Add(used)
+			left[vhost] += bytes
+			candidates = append(candidates, Candidate{
+				Usage: used, ID: a.NewID(), Rank: rank, Expires: 1, VHost: vhost, Indivisible: c.indivisible,
+				Evict: func(n int64, _ Cause) { left[vhost] -= min(n, bytes) },
+			})
+		}
+		add("payments", Routine, c.size)
+		for range 50 {
+			add("analytics", Requested, 10)
+		}
+		a.Enforce(candidates, c.limits, 0)
+		if left["payments"] != c.keeps || left["analytics"] == 0 || left["analytics"]+c.keeps > min(c.limits.Bytes, 110) {
+			t.Errorf("%+v leaves %v", c, left)
 		}
 	}
 }

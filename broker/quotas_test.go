@@ -1,0 +1,168 @@
+package broker
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/quota"
+	"github.com/firemq/firemq/internal/usage"
+)
+
+// checkUsage compares the enforced sums, the report and the browsed messages. The model's limits are
+// full most of the time, and the model fails if that removes a message.
+func (m *lossModel) checkUsage() {
+	want := map[string]int64{}
+	for body, msg := range m.messages {
+		want[msg.queue] += int64(len(body))
+	}
+	for _, name := range modelQueues {
+		q := m.find(name)
+		count := len(m.bodies(func(msg modelMessage) bool { return msg.queue == name }))
+		q.mu.Mutex.Lock() // queueLock.Unlock would correct the meter
+		difference := q.stored().Total() - want[name] - q.overhead.Of(count)
+		q.mu.Mutex.Unlock()
+		m.require(max(difference, -difference) < int64(usage.States), "the account of %s is off by %d bytes", name, difference)
+	}
+	m.expectEnforcedSums()
+}
+
+func (n *testNode) expectEnforcedSums() {
+	n.t.Helper()
+	must.Eventually(n.t, "limits that equal a recount", func() bool { // measureOverhead may be running
+		v := n.b.Usage().Report().VHosts[0]
+		for _, limit := range v.Limits {
+			_, prefix, _ := strings.Cut(limit.Name, ":")
+			for _, o := range v.Objects {
+				if strings.HasPrefix(o.Name, prefix) {
+					limit.Used -= o.Stored.Total()
+				}
+			}
+			if limit.Used != 0 {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+func (n *testNode) expectStates(want string) {
+	n.t.Helper()
+	var states []usage.State
+	for state, bytes := range n.b.Usage().Report().VHosts[0].Stored {
+		if bytes > 0 {
+			states = append(states, usage.State(state))
+		}
+	}
+	if fmt.Sprint(states) != want {
+		n.t.Fatalf("the vhost stores %v, want %s", states, want)
+	}
+	n.expectEnforcedSums()
+}
+
+func TestLimitCountsEveryKindOfObjectButNotTheTrash(t *testing.T) {
+	eachRestart(t, func(n *testNode, restart func()) {
+		n.useTrash(TrashOptions{})
+		n.ok(n.b.ReplaceVHostLimits("/", Limits{quota.MaxBytes: 1 << 20, quota.PrefixBytes + "l": 1 << 20}))
+		n.quorum("q")
+		n.classic("log", word("x-queue-type", "stream"))
+		n.declareDelayed(word("x-delayed-routing", "when-due"))
+		n.put("q", "a b")
+		n.put("log", "a b")
+		n.putDelayed("", "q", "c")
+		n.putDelayed("later", "", "d")
+		record, e := n.State().Update([]byte("session"))
+		n.ok(e)
+		n.fetch("q")
+		n.expectStates("[ready unacked delayed held stream protocol_state]")
+		restart()
+		n.expectStates("[ready delayed held stream protocol_state]")
+
+		n.purgeAll("q")
+		n.deleteStream("log")
+		_, e = n.PurgeHeld("later")
+		n.ok(e)
+		_, e = n.State().Update(nil, record)
+		n.ok(e)
+		n.expectStates("[]")
+		n.ok(n.b.SetVHostLimit("/", quota.MaxBytes, 0)) // an undo ignores it
+		n.restoreMessages(TrashFilter{Name: "log"}, Transfer{})
+		n.restoreMessages(TrashFilter{Name: "q"}, Transfer{})
+		n.expectStates("[ready delayed stream]")
+	})
+}
+
+func TestHeadersCountAcrossARestart(t *testing.T) {
+	eachRestart(t, func(n *testNode, restart func()) {
+		n.ok(n.b.SetVHostLimit("/", quota.MaxBytes, 150_000))
+		n.quorum("q")
+		p := table.Properties{Has: table.HasHeaders, Headers: table.Table{word("trace", strings.Repeat("x", 10_000))}}
+		for range 20 {
+			n.ok(n.ch.Publish(n.NewPublish(&p, "", "q", nil)))
+		}
+		n.commit()
+		for range 2 {
+			must.Eventually(n.t, "a full vhost", func() bool { return n.Limits().FullVHost() != nil })
+			restart()
+		}
+	})
+}
+
+func TestTransferStopsOnlyAtALimitThatItAddsTo(t *testing.T) {
+	n := newTestNode(t)
+	for _, name := range []string{"a", "b", "full"} {
+		n.classic(name)
+	}
+	n.put("a", "x y")
+	n.ok(n.b.ReplaceVHostLimits("/", Limits{quota.MaxBytes: 1, quota.PrefixBytes + "full": 0}))
+	for _, refused := range []Transfer{{Deed: Copy, To: "b"}, {Deed: Move, To: "full"}} {
+		refused.Browse = Browse{Queue: "a", From: Before(StageReady)}
+		r, e := n.Transfer(&refused)
+		n.ok(e)
+		if r.Done != 0 || !strings.Contains(r.Reason.Text, "has reached its limit max-bytes") {
+			t.Errorf("to %s: %+v", refused.To, r)
+		}
+	}
+	n.transfer(Transfer{Deed: Move, To: "b", Browse: Browse{Queue: "a"}})
+	n.expect("b", "x y")
+}
+
+func TestLimitsOnExchangesAndBindings(t *testing.T) {
+	n := newTestNode(t)
+	n.ok(n.b.ReplaceVHostLimits("/", Limits{quota.MaxExchanges: 1, quota.MaxBindings: 1}))
+	n.classic("q")
+	for range 2 { // a repetition adds nothing
+		n.ok(n.DeclareExchange(&ExchangeDeclare{Name: "x", Type: "direct", Durable: true}))
+		n.ok(n.BindQueue("q", "x", "a", nil))
+		n.restart()
+	}
+	for i, e := range []*Error{
+		n.DeclareExchange(&ExchangeDeclare{Name: "y", Type: "direct"}), n.BindQueue("q", "x", "b", nil),
+		n.BindExchange("x", "amq.topic", "b", nil), n.PlanCreateKafkaTopic("topic", 2, nil).Run(),
+	} {
+		if e == nil || e.Kind != PreconditionFailed || !strings.Contains(e.Text, "limit in vhost '/' (1) is reached") {
+			t.Errorf("request %d: %v", i, e)
+		}
+	}
+	n.ok(n.DeleteExchange("x", false))
+	n.ok(n.DeclareExchange(&ExchangeDeclare{Name: "y", Type: "direct"}))
+	n.ok(n.BindQueue("q", "y", "b", nil))
+}
+
+func TestTrafficOutlastsItsConnection(t *testing.T) {
+	n := newTestNode(t)
+	n.classic("q")
+	other := connect(t, n.b)
+	other.publish("", "q", "abc")
+	other.end()
+	other.Close()
+	n.expect("q", "abc")
+	r := n.b.Usage().Report()
+	for _, o := range []usage.Owner{r.VHosts[0].Owner, r.Users[0]} {
+		if o.Connections != 1 || o.Traffic != (usage.Traffic{Published: 1, PublishedBytes: 3, Delivered: 1}) {
+			t.Errorf("%+v", o)
+		}
+	}
+}
