@@ -1,6 +1,7 @@
 package mgmt
 
 import (
+	"context"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -32,6 +33,9 @@ const (
 
 // confirmWait is how long a publish waits for its confirm before it fails.
 const confirmWait = 30 * time.Second
+
+// rateWait is how long a publish waits for a limit on the publish rate before it fails.
+const rateWait = 3 * time.Second
 
 // outcome is the Sink of a channel that publishes one message.
 type outcome struct {
@@ -91,6 +95,11 @@ func (r *request) publishConfirmed(build func(*broker.Conn) (*broker.Publish, er
 		if e := ch.Confirms(); e != nil {
 			return refusal(e)
 		}
+		ctx, cancel := context.WithTimeout(r.s.ctx, rateWait)
+		defer cancel()
+		if e := c.AwaitLimits(ctx); e != nil {
+			return r.unavailable(e.Text)
+		}
 		p, err := build(c)
 		if err != nil {
 			return err
@@ -99,7 +108,7 @@ func (r *request) publishConfirmed(build func(*broker.Conn) (*broker.Publish, er
 		if e = ch.Publish(p); e == nil {
 			_, e = c.EndTurn()
 		}
-		if e == broker.ErrNoSpace {
+		if e == broker.ErrNoSpace || e != nil && e.Kind == broker.ResourceError && c.Limits().Active() {
 			return r.unavailable(e.Text)
 		}
 		if e != nil {

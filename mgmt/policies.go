@@ -179,8 +179,8 @@ func putParameter(r *request, input input[ops.ParameterChange]) error {
 		return err
 	}
 	existed := len(r.s.opt.Broker.VHostLimits(r.vars["vhost"])) > 0
-	if e := r.s.opt.Broker.ReplaceVHostLimits(r.vars["vhost"], limits); e != nil {
-		return errVHostMissing
+	if err := r.replaceVHostLimits(limits); err != nil {
+		return err
 	}
 	return r.done(!existed)
 }
@@ -203,7 +203,9 @@ func deleteParameter(r *request) error {
 	if e := r.review.Approve(); e != nil {
 		return refusal(e)
 	}
-	r.s.opt.Broker.ReplaceVHostLimits(r.vars["vhost"], nil)
+	if err := r.clearVHostLimits(); err != nil {
+		return err
+	}
 	return r.done(false)
 }
 

@@ -3,13 +3,13 @@ package mgmt
 import (
 	"cmp"
 	"errors"
-	"slices"
 	"strconv"
 
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/definitions"
 	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/internal/quota"
 	"github.com/firemq/firemq/internal/userevent"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
@@ -106,11 +106,14 @@ func putUser(r *request, input input[ops.UserChange]) error {
 			grants = append(grants, g)
 		}
 	}
+	if e := r.s.opt.Broker.Usage().Prepare(quota.User, u.Limits); e != nil {
+		return refusal(e)
+	}
 	store := r.s.opt.Broker.Users()
-	if in.Limits.Value == nil {
-		if old, ok := store.User(name); ok {
-			u.Limits = old.Limits
-		}
+	if old, ok := store.User(name); ok && in.Limits.Value == nil {
+		u.Limits = old.Limits
+	} else if ok {
+		u.Limits = quota.User.Replace(old.Limits, u.Limits)
 	}
 	created, err := store.PutUser(u)
 	if err != nil {
@@ -322,9 +325,6 @@ func hashPassword(r *request) error {
 	return r.ok(ops.PasswordHash{Hash: auth.HashPassword(r.vars["password"])})
 }
 
-// userLimits are the names of limits that a user can have.
-var userLimits = []string{"max-connections", "max-channels"}
-
 func listUserLimits(r *request) error {
 	one, named := r.vars["user"]
 	if named {
@@ -346,7 +346,7 @@ func listUserLimits(r *request) error {
 }
 
 // limitFrom reads the value of one limit of a user or a vhost.
-func limitFrom(r *request, input input[ops.Limit], known []string, kind string) (int, error) {
+func limitFrom(r *request, input input[ops.Limit], of quota.Kind, kind string) (int, error) {
 	in, err := input.decode()
 	if err != nil {
 		return 0, err
@@ -355,7 +355,7 @@ func limitFrom(r *request, input input[ops.Limit], known []string, kind string) 
 	n, err := strconv.Atoi(in.Value.String())
 	_, text := in.Value.Value.(string)
 	switch {
-	case !slices.Contains(known, name):
+	case !of.Has(name):
 		return 0, badRequestf("Unrecognised terms [{<<\"%s\">>,%v}] in %s", name, jsonobject.Term(in.Value.Value), kind)
 	case err != nil, text:
 		return 0, badRequestf("%s should be a number, actually was %s", name, jsonobject.Term(in.Value.Value))
@@ -367,9 +367,12 @@ func putUserLimit(r *request, input input[ops.Limit]) error {
 	if r.known() != nil {
 		return badRequest([]string{"no_such_user", r.vars["user"]}).as(ops.UserNotFound)
 	}
-	n, err := limitFrom(r, input, userLimits, "user-limits")
+	n, err := limitFrom(r, input, quota.User, "user-limits")
 	if err != nil {
 		return err
+	}
+	if e := r.s.opt.Broker.Usage().Prepare(quota.User, map[string]int{r.vars["limit"]: n}); e != nil {
+		return refusal(e)
 	}
 	if err := r.s.opt.Broker.Users().SetLimit(r.vars["user"], r.vars["limit"], n); err != nil {
 		return badRequest([]string{"no_such_user", r.vars["user"]}).as(ops.UserNotFound)

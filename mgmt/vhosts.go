@@ -9,6 +9,7 @@ import (
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/definitions"
 	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/internal/quota"
 	"github.com/firemq/firemq/internal/userevent"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
@@ -147,9 +148,6 @@ func startVHost(r *request) error {
 	return r.done(false)
 }
 
-// vhostLimitNames are the limits that a vhost can have.
-var vhostLimitNames = []string{broker.MaxConnections, broker.MaxQueues}
-
 func listVHostLimits(r *request) error {
 	items := []ops.LimitsOfVHost{}
 	for _, v := range r.visible() {
@@ -164,7 +162,7 @@ func putVHostLimit(r *request, input input[ops.Limit]) error {
 	if r.known() != nil {
 		return errVHostMissing
 	}
-	n, err := limitFrom(r, input, vhostLimitNames, "limits")
+	n, err := limitFrom(r, input, quota.VHost, "limits")
 	if f, ok := err.(*failure); ok {
 		return badRequestf("Validation failed\n\n%s\n", f.reason).as(f.code)
 	}
@@ -173,16 +171,54 @@ func putVHostLimit(r *request, input input[ops.Limit]) error {
 	}
 	set := func(limits broker.Limits) { limits[r.vars["limit"]] = n }
 	if e := r.s.opt.Broker.ChangeVHostLimits(r.vars["vhost"], set); e != nil {
-		return errVHostMissing
+		return limitRefusal(e, errVHostMissing)
 	}
 	return r.done(false)
 }
 
 func deleteVHostLimit(r *request) error {
 	if e := r.s.opt.Broker.SetVHostLimit(r.vars["vhost"], r.vars["limit"], -1); e != nil {
-		return missing(ops.VHostNotFound)
+		return limitRefusal(e, missing(ops.VHostNotFound))
 	}
 	return r.done(false)
+}
+
+// replaceVHostLimits sets the parameter vhost-limits. As in RabbitMQ, the vhost's policymakers may do
+// that, but they must not change the limits that protect other vhosts from theirs.
+func (r *request) replaceVHostLimits(with broker.Limits) error {
+	var denied error
+	e := r.s.opt.Broker.ChangeVHostLimits(r.vars["vhost"], func(limits broker.Limits) {
+		for name, value := range with {
+			old, set := limits[name]
+			if quota.IsExtension(name) && (!set || value != old) && !r.user.HasTag(tagAdministrator) {
+				denied = notAuthorised("Not administrator user")
+				return
+			}
+		}
+		next := quota.VHost.Replace(limits, with)
+		clear(limits)
+		maps.Copy(limits, next)
+	})
+	return cmp.Or(denied, limitRefusal(e, errVHostMissing))
+}
+
+// clearVHostLimits deletes that parameter, as far as the user may.
+func (r *request) clearVHostLimits() error {
+	if !r.user.HasTag(tagAdministrator) {
+		return r.replaceVHostLimits(nil)
+	}
+	return limitRefusal(r.s.opt.Broker.ReplaceVHostLimits(r.vars["vhost"], nil), errVHostMissing)
+}
+
+// limitRefusal converts the result of Broker.ChangeVHostLimits.
+func limitRefusal(e *broker.Error, ifMissing error) error {
+	switch {
+	case e == nil:
+		return nil
+	case e.Kind == broker.NotFound:
+		return ifMissing
+	}
+	return refusal(e)
 }
 
 // sortedKeys are the keys of a map in order.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/bucket"
+	"github.com/firemq/firemq/internal/bytesize"
 )
 
 // BucketOptions configure continuous backup. Without a URL it is off, and the other fields are unused.
@@ -143,9 +144,9 @@ var bucketSettings = []Setting{
 }
 
 func parseBucketCache(s string) (int64, error) {
-	n, err := parseSize(s)
+	n, err := bytesize.Parse(s)
 	if err == nil && n < minBucketCache {
-		err = fmt.Errorf("must be at least %s", formatSize(minBucketCache))
+		err = fmt.Errorf("must be at least %s", bytesize.Format(minBucketCache))
 	}
 	return n, err
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/policy"
+	"github.com/firemq/firemq/internal/bytesize"
 )
 
 // DefaultFile is the settings file that is read from the working directory when none is named.
@@ -154,7 +155,7 @@ var baseSettings = []Setting{
 	{
 		Flag: "disk-free-limit", Section: "limits", Key: "disk_free", Default: "50MB", Arg: "size", kind: size, Live: true,
 		Help:  "block publishers when free disk space falls below this limit; 0 for no limit",
-		apply: field(func(c *Config) *int64 { return &c.Options.DiskFreeLimit }, parseSize),
+		apply: field(func(c *Config) *int64 { return &c.Options.DiskFreeLimit }, bytesize.Parse),
 	},
 	{
 		Flag: "max-message-size", Section: "limits", Key: "message_size", Default: "128MiB", Arg: "size", kind: size, Live: true,
@@ -528,7 +529,7 @@ func readFile(name string, most int64) ([]byte, error) {
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, most+1))
 	if err == nil && int64(len(b)) > most {
-		err = fmt.Errorf("larger than %s", formatSize(most))
+		err = fmt.Errorf("larger than %s", bytesize.Format(most))
 	}
 	return b, err
 }

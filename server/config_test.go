@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/bytesize"
 	"github.com/firemq/firemq/internal/tier"
 )
 
@@ -569,16 +570,16 @@ func settingsTable() string {
 
 func TestSizes(t *testing.T) {
 	for text, want := range map[string]int64{"0": 0, "1": 1, "1b": 1, "2KiB": 2048, "2kB": 2000, "3 MB": 3e6, "4mib": 4 << 20, "5GB": 5e9, "6GiB": 6 << 30, "7TB": 7e12, "8TiB": 8 << 40, "9223372036854775807": 1<<63 - 1} {
-		got, err := parseSize(text)
+		got, err := bytesize.Parse(text)
 		if err != nil || got != want {
 			t.Errorf("%q is %d, %v; want %d", text, got, err, want)
 		}
-		if back, err := parseSize(formatSize(want)); err != nil || back != want {
-			t.Errorf("%d is written %q, which is %d", want, formatSize(want), back)
+		if back, err := bytesize.Parse(bytesize.Format(want)); err != nil || back != want {
+			t.Errorf("%d is written %q, which is %d", want, bytesize.Format(want), back)
 		}
 	}
 	for _, text := range []string{"", "x", "1.5GB", "-1", "1X", "9223372036854775808", "8388608TiB", "1 2", "MB", "0x10"} {
-		if n, err := parseSize(text); err == nil {
+		if n, err := bytesize.Parse(text); err == nil {
 			t.Errorf("%q is taken as %d", text, n)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/firemq/firemq/internal/bytesize"
 	"github.com/firemq/firemq/internal/secretfile"
 	"github.com/firemq/firemq/server/internal/rabbitconf"
 )
@@ -58,7 +59,7 @@ func (c *Config) readRabbitMQ(from *Sources) []error {
 		Dir:          from.RabbitMQDir,
 		ReadFile:     func(name string) ([]byte, error) { return readFile(name, maxSettings) },
 		TotalMemory:  func() int64 { return systemProbe().total() },
-		ParseSize:    parseSize,
+		ParseSize:    bytesize.Parse,
 		Hostname:     hostname,
 		HasImageData: holdsData(from.imageData()),
 		Own: func(flag string) (string, bool) {

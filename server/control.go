@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/bytesize"
 	"github.com/firemq/firemq/internal/flow"
 )
 
@@ -123,7 +124,7 @@ func (s *Server) applyAlarms() {
 // sizeOrShare is a size or, if that is "", a share of the machine's memory.
 func (s *Server) sizeOrShare(size string, fraction float64) (int64, error) {
 	if size != "" {
-		return parseSize(size)
+		return bytesize.Parse(size)
 	}
 	total := s.Resources().MemoryTotal
 	if total == 0 {

@@ -16,6 +16,7 @@ import (
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/internal/jsonobject"
+	"github.com/firemq/firemq/internal/quota"
 	"github.com/firemq/firemq/mgmt"
 )
 
@@ -24,6 +25,9 @@ func (s *Server) createDefaultVHost(b *broker.Broker) error {
 	name := cmp.Or(s.opt.DefaultVHost, "/")
 	if !b.HasVHost("/") {
 		return nil
+	}
+	if e := b.Usage().Prepare(quota.VHost, b.Usage().DefaultLimits(name)); e != nil {
+		return fmt.Errorf("create default vhost %q: %s", name, e.Text)
 	}
 	if name == "/" {
 		b.ApplyVHostDefaults(name)

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/firemq/firemq/internal/bytesize"
 )
 
 // etc creates a directory from pairs of file name and content.
@@ -190,7 +192,7 @@ func TestFileVariantsGiveTheSameOptions(t *testing.T) {
 
 func TestShortSizeUnitsMatchRabbitMQ(t *testing.T) {
 	for text, want := range map[string]int64{"2k": 2e3, "2M": 2e6, "2G": 2e9, "2Gi": 2 << 30} {
-		if got, err := parseSize(text); err != nil || got != want {
+		if got, err := bytesize.Parse(text); err != nil || got != want {
 			t.Errorf("%s: %d, %v; want %d", text, got, err, want)
 		}
 	}

@@ -3,10 +3,13 @@ package server
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
+	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/pattern"
+	"github.com/firemq/firemq/internal/quota"
 	"github.com/firemq/firemq/server/internal/rabbitconf"
 )
 
@@ -50,6 +53,11 @@ var ruleSettings = []Setting{
 	countLimit("mqtt-connections", "MQTT connections", func(c *Config) *int { return &c.Options.Rules.MaxMQTTConnections }),
 	countLimit("stream-connections", "stream protocol connections", func(c *Config) *int { return &c.Options.Rules.MaxStreamConnections }),
 	{
+		Flag: "default-vhost-limits", Section: "limits", Key: "vhost_defaults", Default: "", Arg: "limits", kind: list,
+		Help:  "comma-separated limits of new vhosts, such as max-bytes=10GiB,max-queues=1000",
+		apply: applyDefaultVHostLimits,
+	},
+	{
 		Flag: "password-pattern", Section: "users", Key: "password_pattern", Default: "", Arg: "pattern", kind: text,
 		Help:  "regular expression that new passwords must match, such as ^.{12,}",
 		apply: field(func(c *Config) **pattern.Regexp { return &c.Options.Rules.Passwords }, parsePasswordPattern),
@@ -81,6 +89,42 @@ func countLimit(name, what string, at func(*Config) *int) Setting {
 		Flag: "max-" + name, Section: "limits", Key: strings.ReplaceAll(name, "-", "_"), Default: "0", Arg: "count", kind: count,
 		Help: "maximum number of " + what + "; 0 for no limit", apply: field(at, countWithin(0, 1<<31-1)),
 	}
+}
+
+// applyDefaultVHostLimits also completes the default_limits of rabbitmq.conf, because only the first
+// set that matches a vhost applies.
+func applyDefaultVHostLimits(c *Config, s string) error {
+	limits, err := parseVHostLimits(s)
+	if err != nil || len(limits) == 0 {
+		return err
+	}
+	rules := &c.Options.Rules
+	for i, d := range rules.NewVHosts {
+		if d.Limits != nil {
+			rules.NewVHosts[i].Limits = maps.Clone(limits)
+			maps.Copy(rules.NewVHosts[i].Limits, d.Limits)
+		}
+	}
+	all, err := pattern.Compile("")
+	rules.NewVHosts = append(rules.NewVHosts, broker.VHostDefault{VHosts: all, Limits: limits})
+	return err
+}
+
+func parseVHostLimits(s string) (broker.Limits, error) {
+	items, _ := parseList(s)
+	limits := broker.Limits{}
+	for _, item := range items {
+		name, text, _ := strings.Cut(item, "=")
+		if !quota.VHost.Has(name) {
+			return nil, errors.New("expected LIMIT=VALUE, where LIMIT is one of " + strings.Join(quota.VHost.Names(), ", "))
+		}
+		value, err := quota.ParseValue(name, text)
+		if err != nil {
+			return nil, fmt.Errorf("invalid value of %q: %w", name, err)
+		}
+		limits[name] = value
+	}
+	return limits, quota.VHost.Check(limits)
 }
 
 func parsePasswordPattern(s string) (*pattern.Regexp, error) {

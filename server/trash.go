@@ -8,6 +8,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/datadir"
+	"github.com/firemq/firemq/internal/bytesize"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -53,7 +54,7 @@ func parseTrashKeep(s string) (time.Duration, error) {
 }
 
 func parseTrashBytes(s string) (int64, error) {
-	bytes, err := parseSize(s)
+	bytes, err := bytesize.Parse(s)
 	if err == nil && bytes == 0 {
 		err = errors.New("must be more than 0; --trash-keep 0 turns the trash off")
 	}

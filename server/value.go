@@ -14,6 +14,8 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/firemq/firemq/internal/bytesize"
 )
 
 // kind is how the values of a setting are spelt.
@@ -177,47 +179,14 @@ func parseList(s string) ([]string, error) {
 	return items, nil
 }
 
-// units of sizes, in lower case.
-var units = map[string]int64{
-	"": 1, "b": 1,
-	"kb": 1e3, "mb": 1e6, "gb": 1e9, "tb": 1e12,
-	"kib": 1 << 10, "mib": 1 << 20, "gib": 1 << 30, "tib": 1 << 40,
-	"ki": 1 << 10, "mi": 1 << 20, "gi": 1 << 30, "ti": 1 << 40,
-	"k": 1e3, "m": 1e6, "g": 1e9, "t": 1e12, // decimal, as in RabbitMQ 4 and Kubernetes
-}
-
-// parseSize reads 1000000, 512MB, 2GiB.
-func parseSize(s string) (int64, error) {
-	digits := len(s) - len(strings.TrimLeft(s, "0123456789"))
-	unit, ok := units[strings.ToLower(strings.TrimSpace(s[digits:]))]
-	if digits == 0 || !ok {
-		return 0, errors.New("not a size such as 1000000, 512MB or 2GiB")
-	}
-	n, err := strconv.ParseInt(s[:digits], 10, 64)
-	if err != nil || n > math.MaxInt64/unit {
-		return 0, errors.New("size is too large")
-	}
-	return n * unit, nil
-}
-
 func sizeWithin(low, high int64) func(string) (int, error) {
 	return func(s string) (int, error) {
-		n, err := parseSize(s)
+		n, err := bytesize.Parse(s)
 		if err == nil && (n < low || n > high) {
-			err = fmt.Errorf("must be between %s and %s", formatSize(low), formatSize(high))
+			err = fmt.Errorf("must be between %s and %s", bytesize.Format(low), bytesize.Format(high))
 		}
 		return int(n), err
 	}
-}
-
-// formatSize writes n as short as parseSize reads it.
-func formatSize(n int64) string {
-	for _, u := range []string{"TiB", "GiB", "MiB", "KiB", "TB", "GB", "MB", "kB"} {
-		if unit := units[strings.ToLower(u)]; n > 0 && n%unit == 0 {
-			return strconv.FormatInt(n/unit, 10) + u
-		}
-	}
-	return strconv.FormatInt(n, 10)
 }
 
 // MemoryLimit is a size, or a percentage of the memory that the machine or container has. The zero
@@ -235,8 +204,8 @@ func parseMemory(s string) (m MemoryLimit, err error) {
 		}
 		return m, nil
 	}
-	if m.Bytes, err = parseSize(s); err == nil && m.Bytes != 0 && m.Bytes < minMemoryLimit {
-		err = fmt.Errorf("must be at least %s, or 0 for no limit", formatSize(minMemoryLimit))
+	if m.Bytes, err = bytesize.Parse(s); err == nil && m.Bytes != 0 && m.Bytes < minMemoryLimit {
+		err = fmt.Errorf("must be at least %s, or 0 for no limit", bytesize.Format(minMemoryLimit))
 	}
 	return m, err
 }

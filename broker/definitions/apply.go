@@ -29,6 +29,11 @@ func (m *importer) apply(policies *broker.PolicyUpdate, r *broker.Review) error 
 	if e := policies.Review(r); e != nil {
 		return e
 	}
+	if m.storesQuotas() {
+		if e := m.b.Usage().Enable(); e != nil {
+			return e
+		}
+	}
 	if len(m.acls) > 0 {
 		if e := m.b.EnableACLs(); e != nil {
 			return e

@@ -60,8 +60,9 @@ func Import(b *broker.Broker, document []byte, o ImportOptions) (api.ImportRepor
 	m.prefix = ""
 	m.planSCRAM()
 	policies := m.planPolicies()
-	m.checkQueueLimits()
 	m.skipDanglingBindings()
+	m.planLimits()
+	m.checkObjectLimits()
 	m.skipTopicsWithoutStreams()
 	m.noteDenies()
 	if !m.found && (len(doc) > 0 || len(document) == 0) && doc["limits"] == nil {

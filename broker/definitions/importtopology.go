@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -196,28 +195,4 @@ func (m *importer) kindOf(vhost, name string) route.Kind {
 	}
 	k, _ := broker.ExchangeKind(kind, args)
 	return k
-}
-
-// checkQueueLimits finds the vhosts that cannot take the new queues.
-func (m *importer) checkQueueLimits() {
-	fresh, seen := map[string]int{}, map[[2]string]bool{}
-	for i := range m.queues {
-		key := [2]string{m.queues[i].vhost, m.queues[i].def.Name}
-		if seen[key] {
-			continue
-		}
-		seen[key] = true
-		if _, exists := m.b.Queue(m.queues[i].vhost, m.queues[i].def.Name); !exists {
-			fresh[m.queues[i].vhost]++
-		}
-	}
-	for _, v := range slices.Sorted(maps.Keys(fresh)) {
-		limits, ok := m.limits[v]
-		if !ok {
-			limits = m.b.VHostLimits(v)
-		}
-		if most, limited := limits[broker.MaxQueues]; limited && most >= 0 && len(m.b.Queues(v))+fresh[v] > most {
-			m.fault("vhost '%s' is limited to %d queues: cannot add %d more", v, most, fresh[v])
-		}
-	}
 }

@@ -11,10 +11,9 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/jsonobject"
+	"github.com/firemq/firemq/internal/quota"
 	"github.com/firemq/firemq/mgmt/api"
 )
-
-var vhostLimitNames = []string{broker.MaxConnections, broker.MaxQueues}
 
 // maxKept limits the size of one policy, user, permission, parameter or vhost description, in bytes.
 const maxKept = 16 << 10
@@ -91,6 +90,9 @@ func ParseUser(name string, b jsonobject.Object) (auth.User, error) {
 			u.Limits[k] = n
 		}
 	}
+	if err := quota.User.Check(u.Limits); err != nil {
+		return u, jsonobject.Invalid(err.Error())
+	}
 	size := len(name) + len(u.Hash) + len(u.Algorithm) + sizeOf(u.Tags)
 	for k := range u.Limits {
 		size += len(k) + itemSize
@@ -161,7 +163,7 @@ func ParseReplacement(old *policy.Policy, name string, b jsonobject.Object, oper
 func ParseLimits(value map[string]any) (broker.Limits, error) {
 	limits := make(broker.Limits)
 	for _, name := range slices.Sorted(maps.Keys(value)) {
-		if !slices.Contains(vhostLimitNames, name) {
+		if !quota.VHost.Has(name) {
 			return nil, jsonobject.Invalidf("Validation failed\n\nUnrecognised terms [{<<\"%s\">>,%s}] in limits\n", name, jsonobject.Term(value[name]))
 		}
 		n, err := jsonobject.Object(value).Int(name, -1)

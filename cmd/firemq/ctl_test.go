@@ -134,7 +134,7 @@ func TestCtl(t *testing.T) {
 		{[]string{"clear-topic-permissions", "app"}, "", "topic permissions of app in / cleared"},
 		{[]string{"list", "topic-permissions", "--json"}, "", "[]"},
 		{[]string{"set-user-limit", "app", "max-channels", "7"}, "", "max-channels of user app set to 7"},
-		{[]string{"set-user-limit", "app", "max-queues", "7"}, "", "!use max-connections or max-channels"},
+		{[]string{"set-user-limit", "app", "max-queues", "7"}, "", "!use one of max-connections, max-channels"},
 		{[]string{"set-user-limit", "app", "max-channels", "many"}, "", `!invalid value "many"`},
 		{[]string{"set-user-limit", "absent", "max-channels", "7"}, "", "!user absent not found: see firemq ctl list users"},
 		{[]string{"list", "user-limits"}, "", "app                    7"},

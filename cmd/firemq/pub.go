@@ -18,7 +18,8 @@ import (
 	fire "github.com/firemq/firemq/sdk/go"
 )
 
-const blockedNotice = "the broker is low on memory or disk: publishing is blocked until the alarm clears"
+// blockedNotice names all causes, because the FireMQ protocol does not tell them apart.
+const blockedNotice = "publishing is blocked by a vhost limit or a resource alarm: see firemq ctl diagnose"
 
 // pubFlags say what to publish.
 type pubFlags struct {

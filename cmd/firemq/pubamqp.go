@@ -10,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/cmd/firemq/internal/cli"
+	"github.com/firemq/firemq/cmd/firemq/internal/console"
 	"github.com/firemq/firemq/internal/transport"
 )
 
@@ -82,7 +83,7 @@ func (f *pubFlags) publishAMQP(ctx context.Context, t terminal, messages batch) 
 			if !open {
 				blocked = nil
 			} else if b.Active {
-				fmt.Fprintln(t.err, blockedNotice)
+				fmt.Fprintln(t.err, "publishing is blocked:", console.Printable(b.Reason))
 			}
 		case <-ctx.Done():
 			return explain(ctx.Err(), f.queue)

@@ -179,7 +179,7 @@ func TestPubSaysThatItWaitsDuringAnAlarm(t *testing.T) {
 		in: strings.NewReader(""), out: io.Discard, env: func(string) (string, bool) { return "", false },
 		err: writeFunc(func(p []byte) { said += string(p); cancel() }), // it would wait for ever
 	}, []string{"pub", "--url", url, "--queue", "jobs", "--count", "100000", "x"})
-	if want := "the broker is low on memory or disk: publishing is blocked until the alarm clears\n" +
+	if want := blockedNotice + "\n" +
 		"firemq: interrupted: unconfirmed messages may have been published\n"; said != want || status != exitFailure {
 		t.Errorf("status %d, %q", status, said)
 	}

@@ -110,7 +110,7 @@ var (
 	PutUserLimit = Op[Limit, None]{
 		ID: "putUserLimit", Route: "PUT /user-limits/{user}/{limit}", Access: Administrator, NeedsJSON: true,
 		Event:   userevent.Updated,
-		Summary: "Set max-connections or max-channels for a user",
+		Summary: "Set a user's limit", Manual: "#limits",
 	}
 	DeleteUserLimit = Op[None, None]{
 		ID: "deleteUserLimit", Route: "DELETE /user-limits/{user}/{limit}", Access: Administrator,

@@ -42,7 +42,7 @@ var (
 	}
 	PutVHostLimit = Op[Limit, None]{
 		ID: "putVhostLimit", Route: "PUT /vhost-limits/{vhost}/{limit}", Access: Administrator, NeedsJSON: true,
-		Summary: "Set max-connections or max-queues for a vhost",
+		Summary: "Set a vhost's limit", Manual: "#limits",
 	}
 	DeleteVHostLimit = Op[None, None]{
 		ID: "deleteVhostLimit", Route: "DELETE /vhost-limits/{vhost}/{limit}", Access: Administrator,

@@ -15,6 +15,7 @@ import (
 	"github.com/firemq/firemq/broker/pattern"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/quota"
 )
 
 // vhostRules are the keys for the users, limits and operator policies of new vhosts.
@@ -27,6 +28,8 @@ var vhostRules = []rule{
 	{"default_policies.operator.$id.expires default_policies.operator.$id.message_ttl", inTemplate(setNumber(parseMilliseconds))},
 	{`default_limits.vhosts.$id.max_connections default_limits.vhosts.$id.max_queues default_policies.operator.$id.max_length
 		default_policies.operator.$id.max_length_bytes default_policies.operator.$id.delivery_limit`, inTemplate(setNumber(parseCount))},
+	{`default_limits.vhosts.$id.max_exchanges default_limits.vhosts.$id.max_bindings default_limits.vhosts.$id.max_bytes
+		default_limits.vhosts.$id.max_publish_rate default_limits.vhosts.$id.max_publish_byte_rate`, inTemplate(setQuota)},
 	{`default_policies.operator.$id.max_in_memory_bytes default_policies.operator.$id.max_in_memory_length
 		default_policies.operator.$id.classic_queues.queue_version default_policies.operator.$id.queue_version`, always(Irrelevant, ownEngine)},
 	{`default_policies.operator.$id.classic_queues.ha_mode default_policies.operator.$id.classic_queues.ha_params
@@ -98,6 +101,19 @@ func setNumber(parse func(string) (int64, error)) fieldSetter {
 		}
 		return err
 	}
+}
+
+// setQuota reads a limit that RabbitMQ lacks. Its units are those of firemq ctl, where MB is decimal.
+func setQuota(t *template, field, value string) error {
+	name := strings.ReplaceAll(field, "_", "-")
+	parse := func(text string) (int64, error) {
+		if text == "-1" {
+			return -1, nil
+		}
+		n, err := quota.ParseValue(name, text)
+		return int64(n), cmp.Or(err, quota.VHost.Check(map[string]int{name: n}))
+	}
+	return setNumber(parse)(t, field, value)
 }
 
 func parseCount(text string) (int64, error) {

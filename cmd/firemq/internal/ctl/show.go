@@ -16,6 +16,7 @@ import (
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/internal/misspelt"
 	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/internal/quota"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -72,6 +73,7 @@ func (x *ctl) show(p []byte, columns []column) error {
 	}
 	for _, row := range rows {
 		showAsStream(row)
+		showPrefixLimits(row)
 		hideUpstreamCredentials(row)
 	}
 	columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return !c.shown(rows, c.field) })
@@ -195,8 +197,8 @@ var lists = map[string]listing{
 
 	"operator-policies": {ops.ListOperatorPolicies.At, ops.ListVHostOperatorPolicies.At, policyColumns},
 	"topic-permissions": {ops.ListTopicPermissions.At, nil, []column{{"USER", "user", always}, {"VHOST", "vhost", always}, {"EXCHANGE", "exchange", always}, {"WRITE", "write", always}, {"READ", "read", always}}},
-	"user-limits":       {ops.ListUserLimits.At, nil, []column{{"USER", "user", always}, {"MAX-CONNECTIONS", "value.max-connections", always}, {"MAX-CHANNELS", "value.max-channels", always}}},
-	"vhost-limits":      {ops.ListVHostLimits.At, nil, []column{{"VHOST", "vhost", always}, {"MAX-CONNECTIONS", "value.max-connections", always}, {"MAX-QUEUES", "value.max-queues", always}}},
+	"user-limits":       {ops.ListUserLimits.At, nil, limitColumns(quota.User)},
+	"vhost-limits":      {ops.ListVHostLimits.At, nil, limitColumns(quota.VHost)},
 	"mqtt-sessions": {ops.ListMQTTSessions.At, ops.ListVHostMQTTSessions.At, []column{{"CLIENT-ID", "client_id", always}, {"USER", "user", always}, {"STATE", "state", always},
 		{"SUBSCRIPTIONS", "subscription_count", always}, {"MESSAGES", "messages", always}, {"EXPIRY-SECONDS", "expiry_interval", always}, {"WILL", "will.topic", always}}},
 }
@@ -259,7 +261,9 @@ func (x *ctl) showVerbs() []*cobra.Command {
 // sortQuery returns the query that makes the API sort a list by a column heading.
 func sortQuery(heading, kind string, columns []column) (ops.SortQuery, error) {
 	// The API has no fields for the columns that are computed here.
-	columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c.field == storedColumn.field || c.field == compactedColumn.field })
+	columns = slices.DeleteFunc(slices.Clone(columns), func(c column) bool {
+		return c.field == storedColumn.field || c.field == compactedColumn.field || c.field == prefixLimitsColumn.field
+	})
 	if kind == "queues" {
 		columns = append([]column{{"DEPTH", "messages", always}, {"MESSAGES", "messages", always}}, columns...)
 	}

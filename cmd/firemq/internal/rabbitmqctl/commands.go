@@ -16,6 +16,7 @@ import (
 	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/internal/quota"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -349,7 +350,7 @@ func clearUserLimits(c *call) error {
 	}
 	names := []string{limit}
 	if limit == "all" {
-		names = []string{"max-connections", "max-channels"}
+		names = quota.User.Names()
 	}
 	for _, n := range names {
 		if err := c.do(ops.DeleteUserLimit.At(name, n)); err != nil && status(err) != 404 {
@@ -568,22 +569,23 @@ func setVHostLimits(c *call) error {
 		return err
 	}
 	given, _ := limitsFrom(c.args[0])
-	return c.clearVHostLimitsExcept(given) // unlike set_user_limits, the definition replaces all limits
+	// Unlike in set_user_limits, the definition replaces the limits; see quota.Kind.Replace.
+	return c.clearVHostLimitsExcept(func(name string) bool { return given[name] != "" || quota.IsExtension(name) })
 }
 
 func clearVHostLimits(c *call) error {
 	c.announce(`Clearing vhost "%s" limits ...`, c.vhost())
-	return c.clearVHostLimitsExcept(nil)
+	return c.clearVHostLimitsExcept(func(string) bool { return false })
 }
 
-func (c *call) clearVHostLimitsExcept(keep map[string]json.Number) error {
+func (c *call) clearVHostLimitsExcept(keep func(name string) bool) error {
 	list, err := c.limitsOf(ops.GetVHostLimits.At(c.vhost()))
 	if err != nil {
 		return otherwise(err, noVHost(c.vhost()))
 	}
 	for _, o := range list {
 		limits, _ := o["value"].(map[string]any)
-		maps.DeleteFunc(limits, func(name string, _ any) bool { return keep[name] != "" })
+		maps.DeleteFunc(limits, func(name string, _ any) bool { return keep(name) })
 		for _, name := range slices.Sorted(maps.Keys(limits)) {
 			if err := c.do(ops.DeleteVHostLimit.At(c.vhost(), name)); err != nil && status(err) != 404 {
 				return err
