@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/quota"
 )
 
@@ -68,6 +69,22 @@ func (c *Conn) mayStoreIn(queues ...*Queue) bool {
 
 func (c *Conn) mayStore(messages []footprint) bool {
 	return !slices.ContainsFunc(messages, func(m footprint) bool { return !c.mayStoreIn(m.queues...) })
+}
+
+// holdAtLimit accounts for a large message that waits at a limit on a prefix, and returns its size. Such
+// messages cannot be paged, so too many of them would raise the memory alarm. Error: ResourceError.
+func (c *Conn) holdAtLimit(p *publish) (int64, *Error) {
+	size, reason := int64(len(p.msg.Bytes())), c.BlockedBy()
+	if size <= flow.LargeMessage || reason == "" {
+		return 0, nil
+	}
+	held := &c.b.disk.limitedBytes
+	others := held.Add(size) - size
+	if others > c.b.pager.softLimit.Load() {
+		held.Add(-size)
+		return 0, refuse(ResourceError, "no memory is left for another large message to wait: %s", reason)
+	}
+	return size, nil
 }
 
 // BlockedBy returns the reason if the connection waits at a limit on bytes, and otherwise "".

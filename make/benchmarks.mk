@@ -64,6 +64,10 @@ bench-trash: test-binary .cache/bin/firemq-$(PREVIOUS)
 	FIREMQ_BIN=$(TEST_BIN) FIREMQ_PREVIOUS_BIN=$(TEST_BIN)-$(PREVIOUS) \
 		go test -C test ./scale -run='^$$' -bench=Trash -benchtime=5x -timeout=60m -size=256
 
+## Benchmark: The accuracy of rate limits, a neighbour's latency beside a limited vhost, and idle limits
+bench-limits: test-binary
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./quota -run='^$$' -bench=. -benchtime=8x -timeout=30m
+
 ## Benchmark: Thousands of clients that connect at once, and the pause at a change of the leader
 bench-storm: oracle-next-deps test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test -C test ./cluster -run='^$$' -bench=StormTLS -benchtime=1x -timeout=30m
