@@ -151,7 +151,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 	for content, want := range map[string]string{
 		`{"format": 3}`:  "belongs to a cluster node",
 		`{"format": 6}`:  "belongs to a cluster node",
-		`{"format": 14}`: "has format 14 and this version reads up to 13",
+		`{"format": 15}`: "has format 15 and this version reads up to 14",
 		`{}`:             "has no format version",
 		`x`:              "has no format version",
 	} {
