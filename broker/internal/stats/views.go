@@ -13,6 +13,10 @@ type VHostTotals struct {
 	DeadLetters                  int // retained for a retry
 	Retries                      int // requeued with a delay
 	Streams, Stored              int // the part of Queues and Ready that is streams
+
+	// These are counted as the vhost's limits count them.
+	DeclaredExchanges, Bindings int
+	StoredBytes                 int64
 }
 
 // QueueCounts are a queue's sizes and counters at one instant.
