@@ -143,7 +143,7 @@ func (r *request) connection(w *stats.View, c *broker.ConnView, need jsonview.Pa
 	n := stats.OctetsOf(c.ConnInfo)
 	shown := api.Connection{
 		Name: c.Name, Node: r.s.nodeOf(c.ConnInfo), State: string(c.State), Type: "network", Protocol: protocolName(c.Protocol),
-		User: c.User, PerformedBy: c.User, VHost: c.VHost, ConnectedAt: c.Since,
+		User: c.User, PerformedBy: c.User, VHost: c.VHost, ConnectedAt: c.Since, BlockedBy: c.BlockedBy,
 		Channels: c.Channels, ChannelMax: c.ChannelMax, FrameMax: c.FrameMax, Timeout: c.Heartbeat, Compression: c.Compression,
 		AuthMechanism: c.Mechanism, UserProvidedName: providedName(c.ConnInfo), ContainerID: containerID(c.ConnInfo),
 		RecvOct: n.Received, RecvCnt: n.Reads, SendOct: n.Sent, SendCnt: n.Writes,

@@ -156,6 +156,8 @@ func operations() []operation {
 		bind(&ops.ProtectVHost, protectVHost(true)),
 		bind(&ops.UnprotectVHost, protectVHost(false)),
 		bind(&ops.StartVHost, startVHost),
+		bindInput(&ops.GetUsage, getUsage),
+		bindInput(&ops.GetVHostUsage, getVHostUsage),
 		bind(&ops.ListVHostLimits, listVHostLimits),
 		bind(&ops.GetVHostLimits, listVHostLimits),
 		bindInput(&ops.PutVHostLimit, putVHostLimit),

@@ -28,6 +28,8 @@ func (r *request) queueKey(w *stats.View, field string) func(**broker.Queue) jso
 		return count(func(c broker.QueueCounts) int { return c.Unacked })
 	case "messages_delayed":
 		return count(func(c broker.QueueCounts) int { return c.Delayed })
+	case "stored_bytes":
+		return count(func(c broker.QueueCounts) int { return int(c.StoredBytes) })
 	case "consumers":
 		return func(q **broker.Queue) jsonview.Key {
 			c := (*q).Counts()

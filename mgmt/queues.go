@@ -130,7 +130,7 @@ func (r *request) queue(w *stats.View, q *broker.Queue, need jsonview.Parts) api
 		MessagesRAM: n - v.PagedOut, MessagesReadyRAM: v.Ready - v.PagedOut, MessagesUnackedRAM: v.Unacked, MessagesPersistent: v.Persistent, MessagesDelayed: v.Delayed,
 		MessageBytes: bytes, MessageBytesReady: v.ReadyBytes, MessageBytesUnacked: v.UnackedBytes,
 		MessageBytesRAM: bytes - v.PagedOutBytes, MessageBytesPersistent: v.PersistentBytes, MessageBytesDelayed: v.DelayedBytes,
-		MessagesDLX: v.DeadLetters, MessageBytesDLX: v.DeadLetterBytes, MessagesRetrying: v.Retries,
+		MessagesDLX: v.DeadLetters, MessageBytesDLX: v.DeadLetterBytes, MessagesRetrying: v.Retries, StoredBytes: v.StoredBytes,
 		StorageVersion: 1, Deduplicated: v.Stats.Duplicate, DeduplicationKeys: v.Keys,
 	}
 	if need&jsonview.PartSettings != 0 {

@@ -40,6 +40,7 @@ func (r *request) vhost(w *stats.View, traffic *broker.Traffic, octets broker.Oc
 		Metadata: metadata, Protected: m.Protected,
 		Tracing: m.Tracing, ClusterState: r.s.vhostStates(),
 		Lengths: w.LengthsOf(s, stats.Lengths{Ready: sum.Ready, Unacked: sum.Unacked}), MessagesStored: sum.Stored,
+		StoredBytes: sum.StoredBytes, QueueCount: sum.Queues, ExchangeCount: sum.DeclaredExchanges, BindingCount: sum.Bindings,
 		RecvOct: octets.Received, RecvOctDetails: s.Details(first, int64(octets.Received), w.Now, w.Bytes),
 		SendOct: octets.Sent, SendOctDetails: s.Details(first+1, int64(octets.Sent), w.Now, w.Bytes),
 	}

@@ -189,6 +189,7 @@ type Queue struct {
 	MessageBytesRAM        int64             `json:"message_bytes_ram"`
 	MessageBytesPersistent int64             `json:"message_bytes_persistent"`
 	MessageBytesDelayed    int64             `json:"message_bytes_delayed"`
+	StoredBytes            int64             `json:"stored_bytes"` // in all states, with properties
 	HeadMessageTimestamp   *int64            `json:"head_message_timestamp" part:"head"`
 	OldestMessageAge       *int64            `json:"oldest_message_age,omitempty" part:"head"` // ms, of ready ones
 	ExclusiveConsumerTag   *string           `json:"exclusive_consumer_tag" part:"settings"`
@@ -293,6 +294,7 @@ type Connection struct {
 	Name              string            `json:"name"`
 	Node              string            `json:"node"`
 	State             string            `json:"state"`
+	BlockedBy         string            `json:"blocked_by,omitempty"` // the reason, if it waits at a vhost's limit
 	Type              string            `json:"type"`
 	Protocol          string            `json:"protocol"`
 	User              string            `json:"user"`
@@ -426,6 +428,10 @@ type VHost struct {
 	Protected        bool              `json:"protected_from_deletion"`
 	Lengths
 	MessagesStored int     `json:"messages_stored,omitempty"` // in streams; included in Ready
+	StoredBytes    int64   `json:"stored_bytes"`
+	QueueCount     int     `json:"queue_count"`
+	ExchangeCount  int     `json:"exchange_count"` // without the predeclared ones
+	BindingCount   int     `json:"binding_count"`
 	RecvOct        uint64  `json:"recv_oct"`
 	RecvOctDetails Details `json:"recv_oct_details"`
 	SendOct        uint64  `json:"send_oct"`

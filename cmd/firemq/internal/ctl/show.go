@@ -59,6 +59,7 @@ var (
 	lagColumn         = column{"LAG", "offset_lag", ifSet}
 	fromAddressColumn = column{"FROM-ADDRESS", "src_address", ifSet}
 	toAddressColumn   = column{"TO-ADDRESS", "dest_address", ifSet}
+	sizeColumn        = column{"SIZE", "stored_bytes", ifSet}
 	refusedColumn     = column{"REFUSED", "refused_message.id", ifSet}
 )
 
@@ -160,7 +161,7 @@ var policyColumns = []column{{"NAME", "name", always}, {"PATTERN", "pattern", al
 var lists = map[string]listing{
 	"queues": {ops.ListQueues.At, ops.ListVHostQueues.At, []column{{"NAME", "name", always}, {"TYPE", "type", always}, {"DURABLE", "durable", always}, {"READY", "messages_ready", always},
 		{"UNACKED", "messages_unacknowledged", always}, {"DELAYED", "messages_delayed", always}, retryingColumn, retainedColumn, {"CONSUMERS", "consumers", always}, pausedColumn,
-		{"POLICY", "policy", always}, {"ARGUMENTS", "arguments", always}, storedColumn}},
+		{"POLICY", "policy", always}, {"ARGUMENTS", "arguments", always}, sizeColumn, storedColumn}},
 	"streams":           {filtered(&ops.ListQueues, onlyStreams), filtered(&ops.ListVHostQueues, onlyStreams), streamColumns},
 	"stream-consumers":  {filtered(&ops.ListConsumers, ofStreams), filtered(&ops.ListVHostConsumers, ofStreams), streamConsumerColumns},
 	"stream-publishers": {ops.ListStreamPublishers.At, ops.ListVHostStreamPublishers.At, streamPublisherColumns},
@@ -174,7 +175,8 @@ var lists = map[string]listing{
 	"bindings": {ops.ListBindings.At, ops.ListVHostBindings.At, []column{{"SOURCE", "source", always}, {"KIND", "destination_type", always}, {"DESTINATION", "destination", always},
 		{"KEY", "routing_key", always}, {"ARGUMENTS", "arguments", always}}},
 	"connections": {ops.ListConnections.At, nil, []column{{"NAME", "name", always}, {"USER", "user", always}, {"VHOST", "vhost", always}, {"PROTOCOL", "protocol", always},
-		{"STATE", "state", always}, {"CHANNELS", "channels", always}, {"CLIENT", "client_properties.product", always}, clientIDColumn, containerColumn, givenNameColumn, nodeColumn}},
+		{"STATE", "state", always}, {"CHANNELS", "channels", always}, {"CLIENT", "client_properties.product", always}, clientIDColumn, containerColumn, givenNameColumn, nodeColumn,
+		{"BLOCKED-BY", "blocked_by", ifSet}}},
 	"channels": {ops.ListChannels.At, nil, []column{{"NAME", "name", always}, {"USER", "user", always}, {"VHOST", "vhost", always}, {"CONSUMERS", "consumer_count", always},
 		{"UNACKED", "messages_unacknowledged", always}, {"UNCONFIRMED", "messages_unconfirmed", always}, {"PREFETCH", "prefetch_count", always}}},
 	"consumers": {ops.ListConsumers.At, ops.ListVHostConsumers.At, []column{{"QUEUE", "queue.name", always}, {"TAG", "consumer_tag", always}, {"ACK", "ack_required", always}, {"PREFETCH", "prefetch_count", always},
@@ -190,8 +192,9 @@ var lists = map[string]listing{
 		ofComponent(ops.ListVHostParameters.At, linkdef.ComponentUpstream),
 		[]column{{"NAME", "name", always}, {"URI", "value.uri", always}, {"EXCHANGE", "value.exchange", always}, {"QUEUE", "value.queue", always},
 			{"ACK-MODE", "value.ack-mode", always}, {"MAX-HOPS", "value.max-hops", always}}},
-	"users":       {ops.ListUsers.At, nil, []column{{"NAME", "name", always}, {"TAGS", "tags", always}, {"LIMITS", "limits", always}}},
-	"vhosts":      {ops.ListVHosts.At, nil, []column{{"NAME", "name", always}, {"DESCRIPTION", "description", always}, {"MESSAGES", "messages", always}, {"QUEUE TYPE", "default_queue_type", always}}},
+	"users": {ops.ListUsers.At, nil, []column{{"NAME", "name", always}, {"TAGS", "tags", always}, {"LIMITS", "limits", always}}},
+	"vhosts": {ops.ListVHosts.At, nil, []column{{"NAME", "name", always}, {"DESCRIPTION", "description", always}, {"MESSAGES", "messages", always}, {"QUEUE TYPE", "default_queue_type", always},
+		sizeColumn, {"QUEUES", "queue_count", ifSet}, {"EXCHANGES", "exchange_count", ifSet}, {"BINDINGS", "binding_count", ifSet}}},
 	"policies":    {ops.ListPolicies.At, ops.ListVHostPolicies.At, policyColumns},
 	"permissions": {ops.ListPermissions.At, nil, []column{{"USER", "user", always}, {"VHOST", "vhost", always}, {"CONFIGURE", "configure", always}, {"WRITE", "write", always}, {"READ", "read", always}}},
 
