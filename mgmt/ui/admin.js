@@ -4,6 +4,7 @@ import { call, del, get, path, put } from "./api.js";
 import { anchor, badge, button, bytes, card, download, facts, fill, h, heading, link, num, objectFacts, rate, table, toast, withTabs } from "./dom.js";
 import { federation } from "./federation.js";
 import { ask, form, formDialog, without } from "./form.js";
+import { limitFacts, limitForm } from "./limits.js";
 import { listPage } from "./list.js";
 import { checkPolicyKeys, policyKeys } from "./policykeys.js";
 import { previewDialog } from "./preview.js";
@@ -57,7 +58,7 @@ function users(ctx, name) {
     columns: [
       { title: "Name", sort: "name", class: "name", cell: (u) => anchor(u.name, "admin", "users", u.name) },
       { title: "Tags", phone: true, cell: (u) => h("span", { class: "badges" }, u.tags.length === 0 ? h("span", { class: "quiet" }, "none (no management access)") : u.tags.map((t) => badge(t, "Tag", t === "administrator" ? "policy" : ""))) },
-      { title: "Limits", cell: (u) => objectFacts(u.limits, "") },
+      { title: "Limits", cell: (u) => limitFacts(u.limits, "") },
     ],
   });
 }
@@ -80,19 +81,6 @@ const permissionForm = (ctx, known, label) => form([
     return "Permissions saved.";
   },
 }], { label });
-
-const limitForm = (ctx, kind, name, resources) => form([
-  { name: "which", label: "Limit", type: "select", options: resources.map((r) => [`max-${r}`, r]) },
-  { name: "value", label: "Maximum", type: "number", min: -1, hint: "Leave empty for no limit" },
-], [{
-  text: "Set limit", run: async (v) => {
-    const one = path(kind, name, v.which);
-    if (v.value === undefined) await del(one);
-    else await put(one, { value: v.value });
-    ctx.refresh();
-    return "Limit saved.";
-  },
-}], { label: "Set a limit" });
 
 function user(ctx, name) {
   const where = `/users${path(name)}`;
@@ -123,7 +111,7 @@ function user(ctx, name) {
   const refresh = async (signal) => {
     const [u, list, topicList] = await Promise.all([get(where, {}, signal), get(`${where}/permissions`, {}, signal), get(`${where}/topic-permissions`, {}, signal)]);
     current = u;
-    fill(limits, objectFacts(u.limits, "No limits."));
+    fill(limits, limitFacts(u.limits, "No limits."));
     fill(badges, u.tags.length ? u.tags.map((t) => badge(t, "Tag", t === "administrator" ? "policy" : "")) : h("span", { class: "quiet" }, "no tags"));
     fill(permissions, table("Permissions", permissionColumns("vhost", "vhosts", clear), list, "This user has no permissions."));
     fill(topics, table("Topic permissions", [
@@ -156,7 +144,7 @@ function user(ctx, name) {
       card("Permissions", permissions, permissionForm(ctx, { user: name }, "Set permissions")),
       card("Topic permissions", topics, button("Add topic permission", () => editTopic())),
       acls,
-      card("Limits", limits, limitForm(ctx, "user-limits", name, ["connections", "channels"])),
+      card("Limits", limits, limitForm(ctx, "user", name)),
     ],
   };
 }
@@ -179,7 +167,7 @@ function vhosts(ctx, name) {
   });
   return listPage(ctx, {
     title: "Vhosts", what: "vhosts", sort: "name", where: () => "/vhosts", empty: "There are no vhosts.",
-    fields: "name,description,tags,messages_ready,messages_stored,messages_unacknowledged,message_stats.publish_details.rate,message_stats.deliver_get_details.rate",
+    fields: "name,description,tags,stored_bytes,queue_count,exchange_count,binding_count,messages_ready,messages_stored,messages_unacknowledged,message_stats.publish_details.rate,message_stats.deliver_get_details.rate",
     actions: button("New vhost", () => get("/overview", { columns: "default_queue_type" }).then(create, (e) => toast(e.message)), "primary"),
     columns: [
       { title: "Name", sort: "name", class: "name", cell: (v) => anchor(v.name, "admin", "vhosts", v.name) },
@@ -187,6 +175,10 @@ function vhosts(ctx, name) {
       { title: "Tags", cell: (v) => h("span", { class: "badges" }, v.tags.map((t) => badge(t, "Tag"))) },
       { title: "Ready", phone: true, sort: "messages_ready", num: true, cell: (v) => num(v.messages_ready - (v.messages_stored ?? 0)) },
       { title: "Unacked", sort: "messages_unacknowledged", num: true, cell: (v) => num(v.messages_unacknowledged) },
+      { title: "Size", sort: "stored_bytes", num: true, cell: (v) => anchor(bytes(v.stored_bytes), "usage", v.name) },
+      { title: "Queues", sort: "queue_count", num: true, cell: (v) => num(v.queue_count) },
+      { title: "Exchanges", sort: "exchange_count", num: true, cell: (v) => num(v.exchange_count) },
+      { title: "Bindings", sort: "binding_count", num: true, cell: (v) => num(v.binding_count) },
       { title: "In", num: true, sort: "message_stats.publish_details.rate", cell: (v) => rate(v.message_stats?.publish_details?.rate) },
       { title: "Out", num: true, sort: "message_stats.deliver_get_details.rate", cell: (v) => rate(v.message_stats?.deliver_get_details?.rate) },
     ],
@@ -207,10 +199,10 @@ function vhost(ctx, name) {
     current = v;
     fill(details, facts([
       ["Description", v.description], ["Tags", v.tags.join(", ")], ["Default queue type", v.default_queue_type || "classic"], ["Ready", num(v.messages_ready - (v.messages_stored ?? 0))], ["Stored in streams", v.messages_stored && num(v.messages_stored)], ["Unacked", num(v.messages_unacknowledged)],
-      ["Received", bytes(v.recv_oct)], ["Sent", bytes(v.send_oct)],
+      ["Size", anchor(bytes(v.stored_bytes), "usage", name)], ["Received", bytes(v.recv_oct)], ["Sent", bytes(v.send_oct)],
     ]));
     fill(permissions, table("Permissions", permissionColumns("user", "users", clear), list, "No user has access to this vhost."));
-    fill(limits, objectFacts(bounds[0]?.value, "No limits."));
+    fill(limits, limitFacts(bounds[0]?.value, "No limits."));
   };
   const edit = () => formDialog(`Vhost ${name}`, vhostFields(current), "Save", async (v) => {
     await put(where, vhostBody(v));
@@ -227,7 +219,7 @@ function vhost(ctx, name) {
       return `Vhost ${name} deleted.`;
     },
   });
-  const limit = limitForm(ctx, "vhost-limits", name, ["queues", "connections"]);
+  const limit = limitForm(ctx, "vhost", name);
   return {
     title: name, every: 5000, refresh, missing: `There is no vhost ${name}.`, back: ["admin/vhosts", "All vhosts"],
     content: [

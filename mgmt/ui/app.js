@@ -17,14 +17,15 @@ import { queues } from "./queues.js";
 import { finishSSO, logoutURL, startSSO } from "./sso.js";
 import { streams } from "./streams.js";
 import { trash } from "./trash.js";
+import { usage } from "./usage.js";
 
-const PAGES = { overview, connections, channels, exchanges, queues, streams, mqtt, trash, health, nodes, cluster, admin };
-const TITLES = { overview: "Overview", connections: "Connections", channels: "Channels", exchanges: "Exchanges", queues: "Queues", streams: "Streams", mqtt: "MQTT", trash: "Trash", health: "Health", nodes: "Nodes", cluster: "Cluster", admin: "Admin" };
+const PAGES = { overview, connections, channels, exchanges, queues, streams, mqtt, trash, usage, health, nodes, cluster, admin };
+const TITLES = { overview: "Overview", connections: "Connections", channels: "Channels", exchanges: "Exchanges", queues: "Queues", streams: "Streams", mqtt: "MQTT", trash: "Trash", usage: "Usage", health: "Health", nodes: "Nodes", cluster: "Cluster", admin: "Admin" };
 const VHOST = "firemq.vhost", REFRESH = "firemq.refresh";
 const INTERVALS = [["", "Auto refresh"], ["10000", "Every 10 s"], ["30000", "Every 30 s"], ["300000", "Every 5 min"], ["0", "Paused"]];
 const EXPIRED = "The session has expired. Please log in again.";
 const DOCS = "https://github.com/firemq/firemq/blob/main/docs";
-const TOPICS = { exchanges: "exchanges", queues: "queues", streams: "streams", mqtt: "mqtt", trash: "trash", health: "troubleshooting", nodes: "memory", cluster: "cluster", users: "security", acls: "kafka-acls", policies: "policies", shovels: "shovels", federation: "federation" };
+const TOPICS = { exchanges: "exchanges", queues: "queues", streams: "streams", mqtt: "mqtt", trash: "trash", usage: "sharing", health: "troubleshooting", nodes: "memory", cluster: "cluster", users: "security", acls: "kafka-acls", policies: "policies", shovels: "shovels", federation: "federation" };
 
 const app = document.getElementById("app");
 let user = null; // who is logged in

@@ -18,13 +18,13 @@ export function connections(ctx) {
   return listPage(ctx, {
     title: "Connections", what: "connections", sort: "name", where: () => "/connections",
     vhosts: true, query: { vhost: ctx.vhost }, by: "name, user or address",
-    fields: "name,user_provided_name,container_id,node,user,vhost,state,protocol,ssl,channels,connected_at,recv_oct_details.rate,send_oct_details.rate",
+    fields: "name,user_provided_name,container_id,node,user,vhost,state,blocked_by,protocol,ssl,channels,connected_at,recv_oct_details.rate,send_oct_details.rate",
     empty: "No connections.",
     columns: [
       { title: "Name", sort: "name", class: "name", cell: (c) => [h("a", { href: link("connections", c.name) }, alias(c) || c.name), alias(c) && h("small", {}, c.name)] },
       { title: "Vhost", sort: "vhost", cell: (c) => c.vhost },
       { title: "User", phone: true, sort: "user", cell: (c) => c.user },
-      { title: "State", phone: true, sort: "state", cell: (c) => state(c.state) },
+      { title: "State", phone: true, sort: "state", cell: (c) => [state(c.state), c.blocked_by && [" ", badge("vhost limit", c.blocked_by, "warn")]] },
       { title: "Protocol", sort: "protocol", cell: (c) => [c.protocol, c.ssl && [" ", badge("TLS", "Encrypted")]] },
       { title: "Container ID", extra: true, sort: "container_id", cell: (c) => c.container_id },
       { title: "Node", extra: true, sort: "node", cell: (c) => c.node },
@@ -93,6 +93,7 @@ function connection(ctx, name) {
       { name: "To client", points: rates(c.send_oct_details), text: octets(c.send_oct_details) },
     ], 60, (n) => bytes(Math.round(n)));
     fill(details, facts([
+      ["Blocked by", c.blocked_by && anchor(c.blocked_by, "usage", c.vhost)],
       ["User", c.user], ["Vhost", c.vhost], ["Client", `${c.peer_host}:${c.peer_port}`], ["Connected", `${date(c.connected_at)}, ${duration(Date.now() - c.connected_at)} ago`],
       ["Login", c.auth_mechanism], ["Heartbeat", c.timeout ? `${c.timeout} s` : "off"], ["Node", c.node], ["Container ID", c.container_id],
       ["Compression", c.compression ?? null],

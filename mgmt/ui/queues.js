@@ -71,7 +71,7 @@ export function queues(ctx) {
   return listPage(ctx, {
     title: "Queues", what: "queues", vhosts: true, sort: "name",
     where: () => (ctx.vhost ? `/queues${path(ctx.vhost)}` : "/queues"),
-    fields: "name,vhost,type,state,durable,auto_delete,exclusive,arguments,compaction,policy,operator_policy,messages,messages_ready,messages_unacknowledged,messages_delayed,oldest_message_age,consumers,message_stats.publish_details.rate,message_stats.deliver_get_details.rate,message_stats.ack_details.rate",
+    fields: "name,vhost,type,state,durable,auto_delete,exclusive,arguments,compaction,policy,operator_policy,messages,messages_ready,messages_unacknowledged,messages_delayed,stored_bytes,oldest_message_age,consumers,message_stats.publish_details.rate,message_stats.deliver_get_details.rate,message_stats.ack_details.rate",
     actions: button("New queue", () => create(ctx), "primary"),
     empty: "There are no queues here yet.",
     columns: [
@@ -83,6 +83,7 @@ export function queues(ctx) {
       { title: "Unacked", sort: "messages_unacknowledged", num: true, cell: (q) => num(q.messages_unacknowledged) },
       { title: "Delayed", sort: "messages_delayed", num: true, cell: (q) => num(q.messages_delayed) },
       { title: "Total", extra: true, sort: "messages", num: true, cell: (q) => num(q.messages) },
+      { title: "Size", hint: "Stored bytes in all states", sort: "stored_bytes", num: true, cell: (q) => bytes(q.stored_bytes) },
       { title: "Oldest", hint: "Age of the oldest ready message", sort: "oldest_message_age", num: true, cell: (q) => (q.oldest_message_age > 0 ? duration(q.oldest_message_age) : "–") },
       { title: "Consumers", phone: true, sort: "consumers", num: true, cell: (q) => num(q.consumers) },
       { title: "In", hint: "Published", sort: "message_stats.publish_details.rate", num: true, cell: (q) => r(q, "publish") },
