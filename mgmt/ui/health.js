@@ -30,6 +30,7 @@ function commandPage(command, page, user) {
   const pages = {
     memory: page && ["the node page", page], browse: messages, unacked: messages, "list connections": connections,
     "dead-letters": messages, "list consumers": ["the queue's page", page], "close-connection": connections,
+    usage: ["the Usage page", link("usage", ...command.slice(3, 4))], // the value of --vhost
     "list bindings": ["the Bindings tab", `${page}?tab=bindings`],
     "delete-messages": messages, import: user.admin && ["the Definitions page", link("admin", "definitions")],
   };

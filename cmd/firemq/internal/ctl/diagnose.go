@@ -32,11 +32,26 @@ func (x *ctl) diagnoseVerbs() []*cobra.Command {
 	return []*cobra.Command{diagnose}
 }
 
+// maxAlike is how many findings with the same code and vhost the text shows.
+const maxAlike = 5
+
 func (x *ctl) diagnosis(r *api.Report) error {
 	if len(r.Findings) == 0 {
 		return x.say("no problems found")
 	}
+	type group struct{ code, vhost string }
+	total, seen := map[group]int{}, map[group]int{}
+	for _, f := range r.Findings {
+		total[group{f.Code, f.VHost}]++
+	}
 	for i, f := range r.Findings {
+		g := group{f.Code, f.VHost}
+		if f.VHost != "" && f.Severity != api.Critical {
+			seen[g]++
+		}
+		if seen[g] > maxAlike {
+			continue
+		}
 		if i > 0 {
 			fmt.Fprintln(x.t.out)
 		}
@@ -48,6 +63,9 @@ func (x *ctl) diagnosis(r *api.Report) error {
 		fmt.Fprintf(x.t.out, "  cause: %s\n", printable(f.Cause))
 		if _, err := fmt.Fprintf(x.t.out, "  fix:   %s\n", printable(f.Action)); err != nil {
 			return err
+		}
+		if seen[g] == maxAlike && total[g] > maxAlike {
+			fmt.Fprintf(x.t.out, "  also:  %d more like this in vhost %s; --json lists them\n", total[g]-maxAlike, printable(f.VHost))
 		}
 	}
 	if r.LeftOut > 0 {
