@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/firemq/firemq/internal/usage"
 	"github.com/firemq/firemq/mgmt/internal/findings"
 	"github.com/firemq/firemq/mgmt/internal/metrics"
 )
@@ -19,36 +20,41 @@ const (
 // findingCounter runs the health report for scrapes. The report visits every object and can read
 // the disk, so it has its own goroutine. It costs nothing while the node is not scraped.
 type findingCounter struct {
-	requests chan chan struct{} // each is closed after its count
+	requests chan countRequest
 	latest   atomic.Pointer[[]metrics.FindingCount]
 }
 
+type countRequest struct {
+	account *usage.Report // that the scrape has read
+	done    chan struct{} // closed after the count
+}
+
 func newFindingCounter() *findingCounter {
-	c := &findingCounter{requests: make(chan chan struct{})}
+	c := &findingCounter{requests: make(chan countRequest)}
 	c.latest.Store(new([]metrics.FindingCount))
 	return c
 }
 
-func (c *findingCounter) run(quit <-chan struct{}, count func() []metrics.FindingCount) {
+func (c *findingCounter) run(quit <-chan struct{}, count func(*usage.Report) []metrics.FindingCount) {
 	var next time.Time
 	for {
 		select {
 		case <-quit:
 			return
-		case done := <-c.requests:
+		case request := <-c.requests:
 			if began := time.Now(); !began.Before(next) {
-				c.latest.Store(new(count()))
+				c.latest.Store(new(count(request.account)))
 				next = time.Now().Add(min(countRest*time.Since(began), maxCountRest))
 			}
-			close(done)
+			close(request.done)
 		}
 	}
 }
 
-func (c *findingCounter) counts() []metrics.FindingCount {
+func (c *findingCounter) counts(account *usage.Report) []metrics.FindingCount {
 	done, timeout := make(chan struct{}), time.After(countWait)
 	select {
-	case c.requests <- done:
+	case c.requests <- countRequest{account, done}:
 		select {
 		case <-done:
 		case <-timeout:
@@ -58,9 +64,11 @@ func (c *findingCounter) counts() []metrics.FindingCount {
 	return *c.latest.Load()
 }
 
-func (s *Server) countFindings() []metrics.FindingCount {
+func (s *Server) countFindings(account *usage.Report) []metrics.FindingCount {
 	if !s.tenure.leading {
 		return findings.CountOnFollower(s.storage())
 	}
-	return s.findingSource().Count(time.Now())
+	source := s.findingSource()
+	source.Usage = account
+	return source.Count(time.Now())
 }

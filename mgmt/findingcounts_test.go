@@ -5,17 +5,18 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/firemq/firemq/internal/usage"
 	"github.com/firemq/firemq/mgmt/internal/metrics"
 )
 
 func TestScrapesDoNotWaitForASlowReport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, results := newFindingCounter(), make(chan []metrics.FindingCount, 1)
-		go c.run(t.Context().Done(), func() []metrics.FindingCount { return <-results })
+		go c.run(t.Context().Done(), func(*usage.Report) []metrics.FindingCount { return <-results })
 		expect := func(when string, want int) {
 			t.Helper()
 			synctest.Wait()
-			if got := len(c.counts()); got != want {
+			if got := len(c.counts(nil)); got != want {
 				t.Errorf("%s: %d counts, want %d", when, got, want)
 			}
 		}

@@ -50,7 +50,10 @@ func (s *Server) findingSource() *findings.Source {
 		ServesKafka: s.servesKafka(), KafkaHub: s.kafkaHub(), KafkaVHost: s.opt.KafkaVHost,
 		KafkaPermissionPrefixes: s.opt.KafkaPermissionPrefixes, Grants: &s.grantFindings,
 	}
-	source.ConnectionsFull, source.Connections = s.connectionsFull()
+	if s.opt.Resources != nil {
+		r := s.opt.Resources()
+		source.Connections, source.MaxConnections = r.Connections, r.MaxConnections
+	}
 	if s.opt.FailingBackends != nil {
 		source.FailingBackends = s.opt.FailingBackends()
 	}

@@ -18,6 +18,8 @@ func (s *Server) serveMetrics(c *fasthttp.RequestCtx, path string) {
 		return
 	}
 	g := &metrics.Registry{Prefix: "rabbitmq_"}
+	// A user's name is half of a login, so metrics that anyone may read omit it.
+	g.Users = s.opt.GuardMetrics
 	if path == "" && s.opt.MetricsPerObject {
 		path = "/per-object"
 	}
@@ -56,7 +58,7 @@ func (s *Server) serveMetrics(c *fasthttp.RequestCtx, path string) {
 	// What it keeps of objects until its reader has it counts as an answer does.
 	socket := httpd.ConnOf(c)
 	o := s.opt.Broker.Objects()
-	rows := o.Queues
+	rows := o.Queues + len(s.opt.Broker.VHosts())
 	if g.Objects {
 		rows += o.Connections + o.Channels
 	}

@@ -12,21 +12,43 @@ const manyWaiting = 32
 // admission reports this node's new connections. Those of the other nodes are part of cluster.
 func (d *doctor) admission() {
 	for _, g := range d.Gates {
-		reportAdmission(g.Name, status.AdmissionOf(g.Stats, d.now), d.node)
+		d.reportAdmission(g.Name, status.AdmissionOf(g.Stats, d.now), d.node)
 	}
 }
 
 // sockets reports that this node's clients wait because of the open-file limit.
 func (d *doctor) sockets() {
-	reportAdmission("messaging", status.Admission{Sockets: d.Machine.Sockets, MaxSockets: d.Machine.SocketsMax}, d.node)
+	d.reportAdmission("messaging", status.Admission{Sockets: d.Machine.Sockets, MaxSockets: d.Machine.SocketsMax}, d.node)
+}
+
+func (d *doctor) connectionLimit() {
+	if d.MaxConnections <= 0 || int64(d.Connections) < warningLevel(int64(d.MaxConnections)) {
+		return
+	}
+	var fix advice
+	fix.say(`Run "%s" to find connection leaks, or raise limits.connections.`, listConnections)
+	owner := d.blameConnections(&fix)
+	open := count(d.Connections, "connection", "connections")
+	if d.Connections >= d.MaxConnections {
+		d.node("connections-at-limit", "No more clients can connect.",
+			fmt.Sprintf("There are %s, the maximum that limits.connections allows.", open)+owner, fix.format, fix.args...)
+	} else {
+		d.node("connections-near-limit", "The broker is close to its connection limit.",
+			fmt.Sprintf("There are %s, and limits.connections allows %d.", open, d.MaxConnections)+owner, fix.format, fix.args...)
+	}
 }
 
 // reportAdmission reports new connections that wait, or that were recently aborted or refused.
-func reportAdmission(kind string, a status.Admission, found reporter) {
-	if a.MaxSockets > 0 && a.Sockets >= a.MaxSockets {
-		found("open-files-at-limit", "New clients wait until a connection closes.",
-			fmt.Sprintf("The open-file limit allows %s.", count(a.MaxSockets, "connection", "connections")),
-			"Raise the hard limit (LimitNOFILE, ulimit -Hn) and restart the broker, or close unused connections.")
+func (d *doctor) reportAdmission(kind string, a status.Admission, found reporter) {
+	if a.MaxSockets > 0 && int64(a.Sockets) >= warningLevel(int64(a.MaxSockets)) {
+		var fix advice
+		fix.say("Raise the hard limit (LimitNOFILE, ulimit -Hn) and restart the broker, or close unused connections.")
+		cause := fmt.Sprintf("The open-file limit allows %s.", count(a.MaxSockets, "connection", "connections")) + d.blameConnections(&fix)
+		if a.Sockets >= a.MaxSockets {
+			found("open-files-at-limit", "New clients wait until a connection closes.", cause, fix.format, fix.args...)
+		} else {
+			found("open-files-near-limit", fmt.Sprintf("The node has %d connections, close to its open-file limit.", a.Sockets), cause, fix.format, fix.args...)
+		}
 	}
 	if a.Waiting >= manyWaiting {
 		found("connections-waiting", "New connections wait to be accepted.",

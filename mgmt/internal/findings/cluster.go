@@ -71,7 +71,7 @@ func (d *doctor) cluster() {
 			continue
 		}
 		if n.Name != c.Self {
-			reportAdmission("messaging", n.Admission, found)
+			d.reportAdmission("messaging", n.Admission, found)
 		}
 		if n.ClaimedBy != "" {
 			found("cluster-node-claimed", "The node accepts no clients, because another cluster counts it as a member.",
@@ -140,12 +140,12 @@ func (d *doctor) cluster() {
 		} else if n.DiskAlarm && n.Name != c.Self {
 			found("cluster-disk-alarm", "The node is low on disk space. Publishers are blocked on all nodes.",
 				fmt.Sprintf("%s is free beyond the 128 MiB that a cluster node keeps for itself, and the minimum is %s.", bytesText(uint64(max(n.DiskFree, 0))), bytesText(uint64(n.DiskFreeLimit))),
-				"Free or add disk space on that node, or consume or purge long queues.", longestQueuesPage)
+				addNodeSpace, showUsage)
 		}
 		if n.BlocksPublishers && !n.DiskAlarm && n.Name != c.Self {
 			found("cluster-disk-alarm", "The node is low on disk space. Publishers are blocked on all nodes.",
 				"It lacks the space for the data that it has yet to copy.",
-				"Free or add disk space on that node, or consume or purge long queues.", longestQueuesPage)
+				addNodeSpace, showUsage)
 		}
 		series := policy.SeriesOf(n.Compatibility)
 		if own := d.Broker.Compatibility(); n.Version != "" && series != own {

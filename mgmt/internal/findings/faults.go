@@ -33,21 +33,21 @@ func reportQueueFaults(f broker.Faults, v *broker.QueueView, found reporter) {
 	}
 	if f.DeadLetterError != nil {
 		summary := "The queue cannot forward its dead letters."
-		advice := "Bind a queue to the dead-letter exchange, or consume from the full target queue."
+		action := "Bind a queue to the dead-letter exchange, or consume from the full target queue."
 		var fixes []any
 		if f.DeadLetterError == broker.ErrNoSpace {
-			advice = "Free or add disk space, or consume or purge long queues."
-			fixes = []any{longestQueuesPage}
+			action = addSpace
+			fixes = []any{showUsage}
 		} else if _, oversized := f.DeadLetterError.(broker.OversizedError); oversized {
 			// Other queues may share the dead-letter queue.
 			fixes = []any{replayFrom.with(v.Name).in(v.VHost).needs("DEAD_LETTER_QUEUE"), policiesPage}
-			advice = "Set a dead-letter exchange with a bound queue, which then receives them. " +
+			action = "Set a dead-letter exchange with a bound queue, which then receives them. " +
 				`Raise the client's size limit, and run "%s".` +
 				" Until then, a TTL or a length limit can drop them, unless the broker has --oversized-messages keep."
 			summary = "The queue keeps messages that may be too large for its consumers."
 		}
 		found("dead-letters-retained", summary,
 			fmt.Sprintf("It retains %s for a retry. The last attempt failed: %v.", count(v.DeadLetters, "message", "messages"), f.DeadLetterError),
-			advice, fixes...)
+			action, fixes...)
 	}
 }

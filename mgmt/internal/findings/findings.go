@@ -18,6 +18,7 @@ import (
 	"github.com/firemq/firemq/internal/cluster/status"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/internal/usage"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/metrics"
 	"github.com/firemq/firemq/mgmt/internal/stats"
@@ -31,6 +32,7 @@ const DefaultPatience = patience
 type Source struct {
 	Broker  *broker.Broker
 	Sampler *stats.Sampler
+	Usage   *usage.Report // nil: each report reads its own
 	metrics.Monitoring
 
 	Node, Version   string
@@ -38,7 +40,7 @@ type Source struct {
 	Gates           []metrics.Gate
 	Suspended       bool // the client listeners are closed
 	Connections     int
-	ConnectionsFull bool
+	MaxConnections  int // 0: no limit
 	FailingBackends []string
 	Storage         Storage
 	Bucket          api.BucketStatus

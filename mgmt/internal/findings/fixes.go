@@ -27,6 +27,7 @@ var (
 	declareQueue      = firemq("ctl declare-queue")
 	deleteGroup       = firemq("ctl delete-kafka-group")
 	deleteMessage     = firemq("ctl delete-messages --sequence")
+	deletePolicy      = firemq("ctl delete-policy")
 	importDefinitions = firemq("ctl import")
 	listBindings      = firemq("ctl list bindings")
 	listConnections   = firemq("ctl list connections")
@@ -35,18 +36,26 @@ var (
 	showMemory        = firemq("ctl memory")
 	moveMessage       = firemq("ctl move --sequence")
 	pauseQueue        = firemq("ctl pause-queue")
+	purgeQueue        = firemq("ctl purge")
 	replayFrom        = firemq("ctl replay --source-queue")
 	restartShovel     = firemq("ctl restart-shovel")
 	resumeQueue       = firemq("ctl resume-queue")
 	setAside          = firemq("ctl set-aside")
+	setStreamPolicy   = firemq("ctl set-policy --apply-to streams --priority")
 	setUpstream       = firemq("ctl set-upstream")
+	setUserLimit      = firemq("ctl set-user-limit")
+	setVHostLimit     = firemq("ctl set-vhost-limit")
 	emptyTrash        = firemq("ctl trash empty --reason")
 	restoreTrash      = firemq("ctl trash restore --reason")
 	listUnacked       = firemq("ctl unacked")
+	showUsage         = firemq("ctl usage")
 	runDoctor         = firemq("doctor --data").needs("DIR")
 	revive            = firemq("rabbitmq-upgrade revive")
 	startApp          = firemq("rabbitmqctl start_app")
 )
+
+// usageOf also names the default vhost, because the command otherwise shows all vhosts.
+func usageOf(vhost string) command { return showUsage.add("--vhost", vhost) }
 
 // page is a page of the UI. ui/health.js has its link.
 type page string
@@ -82,6 +91,17 @@ func (d draft) render() ops.Finding {
 	}
 	f.Action = fmt.Sprintf(d.Action, operands...)
 	return f
+}
+
+// advice builds the action of a draft from sentences.
+type advice struct {
+	format string
+	args   []any
+}
+
+func (a *advice) say(sentence string, args ...any) {
+	a.format = strings.TrimSpace(a.format + " " + sentence)
+	a.args = append(a.args, args...)
 }
 
 // command is a command line of firemq. Its methods return changed copies.

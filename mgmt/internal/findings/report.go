@@ -13,6 +13,7 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/internal/usage"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/metrics"
 	"github.com/firemq/firemq/mgmt/internal/stats"
@@ -46,6 +47,10 @@ type doctor struct {
 	onlyUser      string // the reader sees only this user's connections; empty: all connections
 	administrator bool   // the reader may see permissions
 
+	// Set by readUsage.
+	account usage.Report
+	visible map[string]bool // the reader's vhosts
+
 	// Set by offloading.
 	lostObjects  map[string][]api.OffloadLoss // by the stream's ID
 	awaitsBucket bool                         // a consumer waits for a download
@@ -61,7 +66,10 @@ func (d *doctor) sees(user string) bool { return d.onlyUser == "" || d.onlyUser 
 // examine runs the checks that need no request. Every critical finding must come from here, because
 // only these become metrics and alerts.
 func (d *doctor) examine(vhosts []string) {
+	d.readUsage(vhosts)
 	d.resources(d.Machine)
+	d.connectionLimit()
+	d.definitions()
 	d.cluster()
 	d.sockets()
 	d.admission()
@@ -69,11 +77,12 @@ func (d *doctor) examine(vhosts []string) {
 	d.certificates()
 	d.mqttQuotas(vhosts)
 	d.journal()
-	d.diskUsage(vhosts)
+	d.diskUsage()
 	d.dataDirectory()
 	d.expiry()
 	d.bucket()
 	d.offloading()
+	d.ownerLimits()
 	applied := make(map[*policy.Policy]bool)
 	for _, v := range vhosts {
 		d.queues(v, applied)
@@ -94,6 +103,10 @@ func (d *doctor) report(vhosts []string) ops.Report {
 func (d *doctor) result() ops.Report {
 	rank := map[string]int{api.Critical: 0, api.Warning: 1, api.Note: 2}
 	slices.SortStableFunc(d.list, func(a, b draft) int { return cmp.Compare(rank[a.Severity], rank[b.Severity]) })
+	// This note has the cause of a critical finding, so warnings must not displace it.
+	if i := slices.IndexFunc(d.list, func(f draft) bool { return f.Code == "disk-usage" }); i >= maxFindings {
+		d.list[maxFindings-1] = d.list[i]
+	}
 	r := ops.Report{Status: "ok", Findings: []ops.Finding{}}
 	for _, f := range d.list[:min(len(d.list), maxFindings)] {
 		r.Findings = append(r.Findings, f.render())
@@ -140,7 +153,7 @@ func (d *doctor) backends() {
 func (d *doctor) resources(m stats.Machine) {
 	blocked := 0
 	for c := range d.Broker.EachConnection() {
-		if c.State == broker.StateBlocked {
+		if c.State == broker.StateBlocked && c.BlockedBy == "" {
 			blocked++
 		}
 	}
@@ -151,42 +164,47 @@ func (d *doctor) resources(m stats.Machine) {
 		}
 		return text
 	}
+	memory := func(code, summary, cause string) {
+		var fix advice
+		if memoryIsLow(m) { // no vhost causes a manual alarm
+			cause += d.blameMemory(m.AlarmUsed(), &fix)
+		}
+		fix.say(`Run "%s" for a breakdown, or raise limits.memory.`, showMemory, longestQueuesPage)
+		d.node(code, summary, cause, fix.format, fix.args...)
+	}
 	if m.MemoryAlarm {
 		limit := "and the limit is " + bytesText(m.MemoryLimit)
 		if m.MemoryLimit == 0 {
 			limit = "and no limit is set"
 		}
-		d.node("memory-alarm", "The memory alarm is active, so publishers are blocked.",
-			fmt.Sprintf("The broker uses %s of memory, %s. %s", bytesText(m.AlarmUsed()), limit, publishers(m.MemoryLimit > 0 && m.AlarmUsed() >= m.MemoryLimit)),
-			"Run \"%s\" for a breakdown. Consume or purge long queues, close idle connections, or raise limits.memory.", showMemory, longestQueuesPage)
+		memory("memory-alarm", "The memory alarm is active, so publishers are blocked.",
+			fmt.Sprintf("The broker uses %s of memory, %s. %s", bytesText(m.AlarmUsed()), limit, publishers(m.MemoryLimit > 0 && m.AlarmUsed() >= m.MemoryLimit-m.MemoryLimit/20)))
 	}
 	switch {
 	case m.InodeAlarm:
 		d.node("disk-alarm", "The disk alarm is active, so publishers are blocked.", fewInodes(m.InodesFree), freeInodes)
 	case m.DiskAlarm:
 		d.node("disk-alarm", "The disk alarm is active, so publishers are blocked.",
-			fmt.Sprintf("%s is free on the data disk, and the minimum is %s. %s", bytesText(m.DiskUsable()), bytesText(m.DiskLimit), publishers(m.DiskUsable() <= m.DiskLimit)),
-			"Free or add disk space, or consume or purge long queues.", longestQueuesPage)
+			fmt.Sprintf("%s is free on the data disk, and the minimum is %s. %s", bytesText(m.DiskUsable()), bytesText(m.DiskLimit), publishers(m.DiskUsable() <= m.DiskLimit+m.DiskLimit/20)),
+			addSpace, showUsage)
 	case m.DiskLimit > 0 && m.DiskUsable() < m.DiskLimit+m.DiskLimit/4:
 		d.node("disk-low", "The disk is nearly full.",
 			fmt.Sprintf("%s is free on the data disk. Below %s the broker blocks publishers.", bytesText(m.DiskUsable()), bytesText(m.DiskLimit)),
-			"Free or add disk space, or consume or purge long queues.", longestQueuesPage)
+			addSpace, showUsage)
 	}
 	if d.Suspended {
 		d.node("listeners-suspended", "No clients can connect.",
 			"Client listeners were suspended, for example by rabbitmqctl stop_app or rabbitmq-upgrade drain.",
 			"After maintenance, run %s or %s.", startApp.linked(), revive.linked())
 	}
-	if d.ConnectionsFull {
-		d.node("connections-at-limit", "No more clients can connect.",
-			fmt.Sprintf("There are %s, the maximum that limits.connections allows.", count(d.Connections, "connection", "connections")),
-			"Run \"%s\" to find connection leaks, or raise limits.connections.", listConnections)
+	if !m.MemoryAlarm && memoryIsLow(m) {
+		memory("memory-low", "The broker is close to its memory limit.",
+			fmt.Sprintf("It uses %s of %s. The broker blocks publishers at the limit.", bytesText(m.AlarmUsed()), bytesText(m.MemoryLimit)))
 	}
-	if !m.MemoryAlarm && m.MemoryLimit > 0 && m.AlarmUsed() > m.MemoryLimit/10*9 {
-		d.node("memory-low", "The broker is close to its memory limit.",
-			fmt.Sprintf("It uses %s of %s. The broker blocks publishers at the limit.", bytesText(m.AlarmUsed()), bytesText(m.MemoryLimit)),
-			"Run \"%s\" for a breakdown, or raise limits.memory.", showMemory)
-	}
+}
+
+func memoryIsLow(m stats.Machine) bool {
+	return m.MemoryLimit > 0 && m.AlarmUsed() > m.MemoryLimit/10*9
 }
 
 // compactionBehind is how many bytes more than it should the journal may take before that is reported; a variable so
@@ -204,7 +222,7 @@ func (d *doctor) journal() {
 			"A write or fsync failed. The broker log contains the error.", "Replace or repair the disk, then restart the broker.")
 	case j.Stalled:
 		d.node("journal-stalled", "The journal is out of disk space, so publishers are blocked.",
-			"The disk is full, except for the space reserved for consumers.", "Free or add disk space, or consume or purge long queues.", longestQueuesPage)
+			"The disk is full, except for the space reserved for consumers.", addSpace, showUsage)
 	}
 	if want := 2 * j.LiveSize; j.Bytes > want+compactionBehind {
 		d.node("compaction-behind", "The journal uses more disk space than expected.",
@@ -330,6 +348,9 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 		found("queue-without-consumer", "The queue is growing and has no consumer.",
 			fmt.Sprintf("%s It grew by %d in %s.", waits, by.Grown, lasted(window)),
 			"Start the consumer, or check why it disconnected. If the messages are not needed, remove the queue's bindings or set a length limit or TTL.", policiesPage)
+	case v.QueueCounts.Consumers == 0 && d.lacksRoom():
+		found("messages-without-consumer", "The queue has messages and no consumer.", waits,
+			`Start a consumer, or inspect the messages with "%s".`, browse.in(v.VHost, v.Name))
 	case v.QueueCounts.Consumers == 0:
 		found("messages-without-consumer", "The queue has messages and no consumer.", waits,
 			`Start a consumer, or inspect the messages with "%s" and purge the queue if they are not needed.`,
@@ -353,6 +374,11 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 			`Find the client with "%s", and check whether it is hung. Closing its connection requeues its unacknowledged messages.`,
 			listConsumers.in(v.VHost))
 	}
+}
+
+// lacksRoom reports whether a reader could mistake any advice to purge for the way to unblock publishers.
+func (d *doctor) lacksRoom() bool {
+	return d.hasFound("disk-usage", "disk-alarm", "memory-alarm", "memory-low", "vhost-limit-reached")
 }
 
 // since is how long ago a time in Unix ms is.
@@ -469,10 +495,10 @@ func (d *doctor) connections(vhosts []string) {
 		var fixes []any
 		switch {
 		case j.Stalled:
-			cause, action = "The disk is full, except for the space reserved for consumers.", "Free or add disk space, or consume or purge long queues."
-			fixes = []any{longestQueuesPage}
+			cause, action = "The disk is full, except for the space reserved for consumers.", addSpace
+			fixes = []any{showUsage}
 		case c.Reason&broker.PauseGrowth != 0:
-			cause, action = "Publishers fill memory faster than the broker can free it.", "Consume or purge long queues, publish more slowly, or raise limits.memory."
+			cause, action = "Publishers fill memory faster than the broker can free it.", "Publish more slowly, add consumers, or raise limits.memory."
 			fixes = []any{longestQueuesPage}
 		}
 		d.find(api.Finding{

@@ -440,9 +440,9 @@ func TestReportOverTime(t *testing.T) {
 		t.Errorf("after a day: %s", got)
 	}
 	s.Connections = 3
-	s.ConnectionsFull = true
+	s.MaxConnections = 3
 	CheckFinding(t, s.report(nil, time.Minute, now), "connections-at-limit", "n")
-	s.ConnectionsFull = false
+	s.MaxConnections = 10
 	if r := s.report(nil, time.Minute, now); len(r.Findings) != 0 {
 		t.Errorf("below the limit: %+v", r)
 	}

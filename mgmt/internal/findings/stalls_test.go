@@ -11,6 +11,7 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/usage"
 	"github.com/firemq/firemq/mgmt/internal/metrics"
 )
 
@@ -92,7 +93,7 @@ func TestStallsOverTime(t *testing.T) {
 				t.Errorf("findings %q, want %s", got, c.findings)
 			}
 			var text strings.Builder
-			source := metrics.Source{Broker: b, Findings: func() []metrics.FindingCount { return nil }}
+			source := metrics.Source{Broker: b, Findings: func(*usage.Report) []metrics.FindingCount { return nil }}
 			must.Get(source.Write(&text, &metrics.Registry{}, false))(t)
 			for _, m := range regexp.MustCompile(`firemq_queue_(stalled|poisoned)\{.*\} 1\n`).FindAllStringSubmatch(text.String(), -1) {
 				gauges = append(gauges, m[1])

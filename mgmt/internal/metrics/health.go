@@ -3,6 +3,8 @@ package metrics
 import (
 	"strings"
 	"time"
+
+	"github.com/firemq/firemq/internal/usage"
 )
 
 // stallPatience is how long a finished message counts as progress. It covers a scrape interval, so
@@ -15,12 +17,12 @@ type FindingCount struct {
 	Count          int
 }
 
-func (s *Source) writeHealth(e *exposition) {
+func (s *Source) writeHealth(e *exposition, account *usage.Report) {
 	e.one("firemq_serving_seconds", "gauge", "Time since this node started as a standalone broker or became the leader, or 0 on a follower",
 		int64(s.Serving.Seconds()))
 	const name = "firemq_health_findings"
 	e.family(name, "gauge", "Current findings of the health report")
-	for _, f := range s.Findings() {
+	for _, f := range s.Findings(account) {
 		e.int(name, labels("code", f.Code, "severity", f.Severity), int64(f.Count))
 	}
 }

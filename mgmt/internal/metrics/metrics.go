@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/usage"
 	"github.com/firemq/firemq/journal"
 	"github.com/firemq/firemq/mgmt/internal/stats"
 	"github.com/firemq/firemq/pool"
@@ -41,7 +42,12 @@ func (s *Source) writeMetrics(e *exposition, g *Registry) {
 		s.writeTotals(e)
 		s.writeGlobal(e)
 		s.writeOwn(e)
-		s.writeHealth(e)
+		var account *usage.Report
+		if s.Serving > 0 {
+			account = s.Broker.Usage().Report()
+			writeUsage(e, g, account)
+		}
+		s.writeHealth(e, account)
 		s.writeReplication(e)
 		s.writeBucket(e)
 		writeOffload(e, s.Bucket.Offload)

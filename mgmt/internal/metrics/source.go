@@ -16,6 +16,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/cluster/status"
+	"github.com/firemq/firemq/internal/usage"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/stats"
 	"github.com/firemq/firemq/session/kafka"
@@ -32,6 +33,7 @@ type Registry struct {
 	Queue    *regexp.Regexp // only these; nil: all
 
 	NoQueues bool // omit the firemq_queue_* series
+	Users    bool // add the series that name users
 }
 
 // Source is the input of one scrape.
@@ -47,8 +49,8 @@ type Source struct {
 	KafkaHub                     *kafka.Hub           // may be nil
 	GroupPositions               *stats.PositionCache // needed with KafkaHub
 	Started                      time.Time
-	Serving                      time.Duration // 0 on a follower
-	Findings                     func() []FindingCount
+	Serving                      time.Duration                      // 0 on a follower
+	Findings                     func(*usage.Report) []FindingCount // the report is nil on a follower
 	Machine                      stats.Machine
 	Spans                        func() SpanStats // may be nil, like Network
 	Network                      func() Network

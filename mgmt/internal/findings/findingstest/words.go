@@ -17,10 +17,13 @@ const (
 	size     = `[\d.]+ [GM]iB`
 	blocked  = `Publishing resumes when the alarm clears; (1 connection is|\d+ connections are) blocked now\.`
 	waits    = `(1 message is waiting|\d+ messages are waiting), the oldest for (1 second|\d+ (seconds|minutes|hours|days))\.`
-	makeRoom = "Free or add disk space, or consume or purge long queues."
+	makeRoom = `Free or add disk space. Run "firemq ctl usage" to see what the broker stores.`
 	unbound  = "Bind a queue to the exchange, or declare the queue that the routing key names."
 	holder   = "Check the client, and list its messages with \"firemq ctl unacked NAME\". Closing its connection with \"firemq ctl close-connection CONNECTION\" requeues them."
 	slowDisk = "Check the journal and disk metrics. Use a faster disk, or publish fewer, larger messages."
+
+	mostConnections  = ` Vhost 'a' has the most connections, 8\. User 'etl' has 7 connections in the vhost\.`
+	limitConnections = ` To protect other vhosts, run "firemq ctl set-vhost-limit --vhost a max-connections NUMBER".`
 
 	freeInodes = "Delete files of other programs, delete streams or shorten their retention, and give new streams larger segments."
 
@@ -36,7 +39,7 @@ const (
 var findings = map[string]words{
 	"memory-alarm": {api.Critical, "node", `The memory alarm is active, so publishers are blocked\.`,
 		`The broker uses ` + size + ` of memory, and the limit is ` + size + `\. ` + blocked,
-		"Run \"firemq ctl memory\" for a breakdown. Consume or purge long queues, close idle connections, or raise limits.memory."},
+		"Run \"firemq ctl memory\" for a breakdown, or raise limits.memory."},
 	"disk-alarm": {api.Critical, "node", `The disk alarm is active, so publishers are blocked\.`,
 		size + ` is free on the data disk, and the minimum is ` + size + `\. ` + blocked, makeRoom},
 	"disk-low": {api.Warning, "node", `The disk is nearly full\.`,
@@ -78,7 +81,7 @@ var findings = map[string]words{
 	"cluster-node-drained": {api.Note, "node", `The node is drained\.`, `It stores data and votes, .+`,
 		`Run "firemq rabbitmq-upgrade revive" on that node after the maintenance.`},
 	"cluster-disk-alarm": {api.Critical, "node", `The node is low on disk space\. .+`, `.+ is free beyond .+, and the minimum is .+`,
-		"Free or add disk space on that node, or consume or purge long queues."},
+		`Free or add disk space on that node. Run "firemq ctl usage" to see what the broker stores.`},
 	"cluster-disk-alarm inodes": {api.Critical, "node", `The node is low on inodes\. .+`, `The data disk has only 3 free inodes, .+`, freeInodes},
 	"cluster-node-diverged": {api.Critical, "node", `The node's Raft log has diverged .+`, `.+ may be the only copy of confirmed messages\.`,
 		"Stop the node and move its data directory aside, then start it with an empty one. " +
@@ -115,9 +118,33 @@ var findings = map[string]words{
 			`or republish the messages, then run "firemq ctl acknowledge-losses" to clear this finding.`},
 	"journal-stalled": {api.Critical, "node", `The journal is out of disk space, so publishers are blocked\.`,
 		`The disk is full, except for the space reserved for consumers\.`, makeRoom},
-	"disk-usage": {api.Note, "node", `The journal uses ` + size + ` of the disk\.`,
-		`Live messages take ` + size + `, and ` + size + ` is reclaimable\. Largest queues: 'large' in vhost '/' \(` + size + `\), 'small' in vhost '/' \(` + size + `\)\.`,
-		"Consume or purge the largest queues. The broker frees reclaimable space by itself, except during a backup."},
+	"disk-usage": {api.Note, "node", `Vhost '/' has the most data on disk, 100\.0 MiB\.`,
+		`Largest objects: queue 'q' \(100\.0 MiB\)\. Other vhosts: 'payments' \(50\.0 MiB\)\. All vhosts take 150\.0 MiB, .+`,
+		`The disk needs 6.0 MiB more. Start or add consumers. If the messages of queue 'q' are not needed, run "firemq ctl purge --permanent q". ` +
+			`This cannot be undone. To protect other vhosts, run "firemq ctl set-vhost-limit max-bytes SIZE".`},
+	"definitions-near-limit": {api.Warning, "node", `Queues, exchanges and bindings use 80 percent of their memory limit\.`,
+		`At 10\.0 MiB, .+ Vhost 'a' uses the most, 8\.0 MiB\. It has 1 queue, 9000 exchanges and 0 bindings\.`,
+		`Check the vhost for leaked exchanges. To protect other vhosts, run "firemq ctl set-vhost-limit --vhost a max-exchanges NUMBER". If all are needed, raise limits.memory.`},
+	"open-files-near-limit": {api.Warning, "node", `The node has 8 connections, close to its open-file limit\.`,
+		`The open-file limit allows 10 connections\.` + mostConnections,
+		"Raise the hard limit (LimitNOFILE, ulimit -Hn) and restart the broker, or close unused connections." + limitConnections},
+	"connections-near-limit": {api.Warning, "node", `The broker is close to its connection limit\.`,
+		`There are 8 connections, and limits\.connections allows 10\.` + mostConnections,
+		`Run "firemq ctl list connections" to find connection leaks, or raise limits.connections.` + limitConnections},
+	"vhost-limit-reached": {api.Warning, "vhost", `The vhost has reached its limit max-bytes:logs, so publishers to names with that prefix are blocked\.`,
+		`It stores 1\.0 MiB of 1\.0 MiB, and 2 connections are blocked\. Largest objects: queue 'logs' \(1\.0 MiB, mostly unacknowledged\)\.`,
+		`Make the consumers acknowledge their messages and set a prefetch count. Find the consumers with "firemq ctl unacked --vhost a logs". ` +
+			`To raise the limit, run "firemq ctl set-vhost-limit --vhost a max-bytes:logs SIZE".`},
+	"vhost-near-limit": {api.Warning, "vhost", `The vhost is close to its limit max-connections, at which new connections are refused\.`,
+		`It has 8 of 10 connections\. User 'etl' has 7 connections in the vhost\.`,
+		`Check the clients for leaked connections. To raise the limit, run "firemq ctl set-vhost-limit --vhost a max-connections NUMBER".`},
+	"user-limit-reached": {api.Warning, "user", `The user has reached its limit max-channels, so new channels are refused\.`, `It has 9 of 9 channels\.`,
+		`Check the clients for leaked channels. To raise the limit, run "firemq ctl set-user-limit etl max-channels NUMBER".`},
+	"user-near-limit": {api.Warning, "user", `The user is close to its limit max-connections, .+`, `It has 7 of 8 connections\.`,
+		`Check the clients for leaked connections. To raise the limit, run "firemq ctl set-user-limit etl max-connections NUMBER".`},
+	"publish-rate-limited": {api.Note, "user", `The user has reached its limit max-publish-rate, so its publishers are throttled\.`,
+		`The limit is 5 messages per second\. Publishers have waited for 60 seconds in total\.`,
+		`No message is lost. To raise the limit, run "firemq ctl set-user-limit etl max-publish-rate NUMBER".`},
 	"compaction-behind": {api.Warning, "node", `The journal uses more disk space than expected\.`,
 		`It uses ` + size + ` for ` + size + ` of live messages\. A backup keeps old segments, or compaction is lagging or lacks disk space\.`,
 		"If this persists for more than a minute, check the broker log for journal errors, and check free disk space."},
@@ -293,14 +320,14 @@ var findings = map[string]words{
 	"cluster-node-delays-commits": {api.Warning, "node", `The node is slow, and publisher confirms wait for it\.`, `A commit waited 2 seconds for it, .+`,
 		"Check the node's disk and network, and restore any node that is down."},
 	"cluster-disk-alarm 2": {api.Critical, "node", `The node is low on disk space\. .+`, `It lacks the space for the data that it has yet to copy\.`,
-		"Free or add disk space on that node, or consume or purge long queues."},
+		`Free or add disk space on that node. Run "firemq ctl usage" to see what the broker stores.`},
 	"policy-without-effect": {api.Note, "policy", `The policy has no effect\.`,
 		`No queue or exchange matches its pattern \^nothing\$, or each match has another policy\. Only one policy applies\.`,
 		"Correct the pattern, \"apply-to\" or priority, or delete the policy. Ignore this finding if matching objects will be declared later."},
 	"connection-in-flow": {api.Warning, "connection", `A publisher has been throttled for (1 second|\d+ seconds)\.`,
 		`The journal write buffer is full because the disk cannot keep up with publishers\.`, slowDisk},
 	"connection-in-flow 2": {api.Warning, "connection", `A publisher has been throttled for (1 second|\d+ seconds)\.`,
-		`Publishers fill memory faster than the broker can free it\.`, "Consume or purge long queues, publish more slowly, or raise limits.memory."},
+		`Publishers fill memory faster than the broker can free it\.`, "Publish more slowly, add consumers, or raise limits.memory."},
 	"connection-in-flow 3": {api.Warning, "connection", `A publisher has been throttled for (1 second|\d+ seconds)\.`,
 		`The disk is full, except for the space reserved for consumers\.`, makeRoom},
 }
