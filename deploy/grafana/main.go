@@ -47,6 +47,11 @@ const (
 // ready excludes streams, whose stored messages RabbitMQ's metric counts as ready.
 const ready = `sum(rabbitmq_queue_messages_ready{i}) - sum(firemq_stream_messages{i})`
 
+const (
+	owner         = "{{vhost}}{{user}}" // a series has only one of these labels
+	usersNeedAuth = "Vhosts, and also users unless metrics.auth is off"
+)
+
 var rows = []row{
 	{"Overview", []panel{
 		{stat, "Ready", count, "Messages waiting for a consumer, excluding streams", one("", ready)},
@@ -110,6 +115,27 @@ var rows = []row{
 			`topk(10, rate(firemq_queue_messages_redelivered_total{q}[$__rate_interval]))`)},
 		{line, "Consumers", count, "", one("{{vhost}} {{queue}}", `topk(10, firemq_queue_consumers{q})`)},
 	}},
+	{"Usage and limits", []panel{
+		{line, "Disk by use", bytesIn, "The files of the journal and the streams", one("{{use}}", `sum by (use) (firemq_disk_used_bytes{i})`)},
+		{line, "Disk by vhost", bytesIn, "", one("{{vhost}}", `topk(10, firemq_vhost_disk_bytes{q})`)},
+		{line, "Stored by state", bytesIn, "The bytes that count toward max-bytes", one("{{state}}", `sum by (state) (firemq_vhost_stored_bytes{q})`)},
+		{line, "Fastest growth", bytesPS, "Queues, streams and exchanges", one("{{vhost}} {{kind}} {{name}}",
+			`topk(10, deriv(firemq_object_stored_bytes{q}[$__rate_interval]))`)},
+		{line, "Memory by vhost", bytesIn, "An estimate for messages, definitions and clients", one("{{vhost}}", `topk(10, firemq_vhost_memory_bytes{q})`)},
+		{line, "Objects by vhost", count, "Queues, exchanges and bindings", one("{{vhost}}",
+			`topk(10, firemq_vhost_queues{q} + firemq_vhost_exchanges{q} + firemq_vhost_bindings{q})`)},
+		{line, "Connections by owner", count, usersNeedAuth, one(owner, `topk(10, firemq_vhost_connections{q}) or topk(10, firemq_user_connections{i})`)},
+		{line, "Published by owner", bytesPS, usersNeedAuth, one(owner,
+			`topk(10, rate(firemq_vhost_published_bytes_total{q}[$__rate_interval])) or topk(10, rate(firemq_user_published_bytes_total{i}[$__rate_interval]))`)},
+		{line, "Limit use", percent, "Clients wait or are refused at 100%", []query{
+			{owner + " {{limit}}", `topk(10, firemq_vhost_limit_used{q} / (firemq_vhost_limit_max{q} > 0) or firemq_user_limit_used{i} / (firemq_user_limit_max{i} > 0))`},
+			{"definitions of all vhosts", `firemq_definitions_memory_bytes{i} / (firemq_definitions_memory_limit_bytes{i} > 0)`},
+		}},
+		{line, "Publishers waiting at a limit", count, "Connections that are blocked, or throttled on average", []query{
+			{"{{vhost}} {{limit}}", `topk(10, firemq_vhost_limit_blocked_connections{q})`},
+			{owner + " {{limit}}", `topk(10, rate(firemq_vhost_limit_throttled_seconds_total{q}[$__rate_interval]) or rate(firemq_user_limit_throttled_seconds_total{i}[$__rate_interval]))`},
+		}},
+	}},
 	{"Streams", []panel{
 		{line, "Consumer lag", count, "Stored messages not yet sent to a consumer, for the ten slowest consumers",
 			one("{{vhost}} {{queue}} {{consumer}}", `topk(10, firemq_stream_consumer_lag{q})`)},
@@ -155,7 +181,7 @@ var rows = []row{
 			`rate(firemq_auth_backend_failures_total{i}[$__rate_interval])`)},
 	}},
 	{"Clients", []panel{
-		{line, "Connections", count, "A connection in flow is briefly throttled. A blocked connection is paused by an alarm.", one("{{state}}", `sum by (state) (firemq_connections{i})`)},
+		{line, "Connections", count, "A connection in flow is briefly throttled. A blocked connection is paused by an alarm or by its vhost's limit.", one("{{state}}", `sum by (state) (firemq_connections{i})`)},
 		{line, "Connections opened and closed", rate, "", []query{
 			{"opened", `sum(rate(rabbitmq_connections_opened_total{i}[$__rate_interval]))`},
 			{"closed", `sum(rate(rabbitmq_connections_closed_total{i}[$__rate_interval]))`},
@@ -208,7 +234,8 @@ var rows = []row{
 			{"live {{instance}}", `firemq_journal_live_bytes{i}`},
 			{"reclaimable {{instance}}", `firemq_journal_reclaimable_bytes{i}`},
 		}},
-		{line, "Largest queues on disk", bytesIn, "", one("{{vhost}} {{queue}}", `topk(10, firemq_queue_journal_bytes{q})`)},
+		{line, "Largest queues on disk", bytesIn, "Includes streams, and exchanges that hold delayed messages",
+			one("{{vhost}} {{kind}} {{name}}", `topk(10, firemq_object_disk_bytes{q})`)},
 		{line, "Live messages", count, "", []query{
 			{"unsettled {{instance}}", `firemq_journal_live_records{i}`},
 			{"segments {{instance}}", `firemq_journal_segments{i}`},

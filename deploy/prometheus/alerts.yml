@@ -52,6 +52,22 @@ groups:
       - record: firemq:node
         labels: {signal: link_up}
         expr: firemq_federation_link_up
+      - record: firemq:node
+        labels: {signal: limit_reached}
+        # Throttling at a rate is normal. The window bridges the moments in which consumers make room.
+        expr: max_over_time(firemq_vhost_limit_reached{limit!~"max-publish-.*"}[1m]) == 1
+      - record: firemq:node
+        labels: {signal: user_limit_reached}
+        expr: firemq_health_findings{code="user-limit-reached"}
+      - record: firemq:node
+        labels: {signal: room}
+        expr: firemq_vhost_limit_max{limit=~"max-bytes.*"} - firemq_vhost_limit_used
+      - record: firemq:node
+        labels: {signal: vhost_growth}
+        expr: topk by (job, instance) (1, delta(firemq_vhost_disk_bytes[10m]) > 0)
+      - record: firemq:node
+        labels: {signal: object_growth}
+        expr: topk by (job, instance, vhost) (1, delta(firemq_object_stored_bytes[10m]) > 0)
 
       - record: firemq:cluster
         # A missing signal keeps its last value until a leader has served for two minutes, in which
@@ -66,6 +82,23 @@ groups:
             unless on (job, rabbitmq_cluster, rabbitmq_cluster_permanent_id)
               (firemq:identity and on (job, instance) firemq_serving_seconds > 120)
           )
+
+      # The time until a disk or a limit on bytes is full. firemq:fill_rate compares the most room in
+      # two successive windows, so a backlog that drains in between does not count. The forecast uses
+      # its minimum over more than a window, so a single step does not count either.
+
+      - record: firemq:room_bytes
+        expr: firemq_disk_free_bytes - rabbitmq_disk_space_available_limit_bytes or firemq:cluster{signal="room"}
+      - record: firemq:fill_rate
+        labels: {window: short}
+        expr: (max_over_time(firemq:room_bytes[3m] offset 3m) - max_over_time(firemq:room_bytes[3m])) / 180
+      - record: firemq:fill_rate
+        labels: {window: long}
+        expr: (max_over_time(firemq:room_bytes[20m] offset 20m) - max_over_time(firemq:room_bytes[20m])) / 1200
+      - record: firemq:seconds_until_full
+        expr: >-
+          0 < firemq:room_bytes / ignoring (window) (min_over_time(firemq:fill_rate{window="short"}[4m]) > 0) < 20 * 60
+          or 0 < firemq:room_bytes / ignoring (window) (min_over_time(firemq:fill_rate{window="long"}[25m]) > 0) < 2 * 3600
 
       # Availability and resources
 
@@ -119,6 +152,57 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of free disk space"
           runbook_url: https://github.com/firemq/firemq/blob/main/docs/memory.md#disk-budget
+
+      - alert: FireMQDiskFillsSoon
+        expr: firemq:seconds_until_full{signal=""}
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} will reach its disk alarm in {{ $value | humanizeDuration }}"
+          description: >-
+            {{ $own := printf "and on (job, rabbitmq_cluster, rabbitmq_cluster_permanent_id) firemq:identity{job=%q, instance=%q}" $labels.job $labels.instance -}}
+            {{ range printf "firemq:cluster{signal='vhost_growth'} %s" $own | query -}}
+            Vhost {{ .Labels.vhost }} grew the most, by {{ .Value | humanize1024 }}B in 10 minutes.
+            {{ range printf "firemq:cluster{signal='object_growth', vhost=%q} %s" .Labels.vhost $own | query -}}
+            Its {{ .Labels.kind }} {{ .Labels.name }} grew by {{ .Value | humanize1024 }}B.
+            {{ end }}{{ end }}Run firemq ctl usage.
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#the-disk-fills-up
+
+      - alert: FireMQVHostFillsSoon
+        expr: firemq:seconds_until_full{signal="room"}
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Vhost {{ $labels.vhost }} will reach its limit {{ $labels.limit }} in {{ $value | humanizeDuration }}"
+          description: >-
+            {{ range printf "firemq:cluster{signal='object_growth', job=%q, rabbitmq_cluster=%q, vhost=%q}" $labels.job $labels.rabbitmq_cluster $labels.vhost | query -}}
+            The vhost's {{ .Labels.kind }} {{ .Labels.name }} grew the most, by {{ .Value | humanize1024 }}B in 10 minutes.
+            {{ end }}Run firemq ctl usage.
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#a-vhost-or-user-is-at-its-limit
+
+      - alert: FireMQVHostLimitReached
+        expr: firemq:cluster{signal="limit_reached"}
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Vhost {{ $labels.vhost }} has reached its limit {{ $labels.limit }}; run firemq ctl diagnose"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#a-vhost-or-user-is-at-its-limit
+
+      - alert: FireMQUserLimitReached
+        expr: firemq:cluster{signal="user_limit_reached"}
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "A user of {{ $labels.rabbitmq_cluster }} has reached a limit on connections or channels; run firemq ctl diagnose"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#a-vhost-or-user-is-at-its-limit
+
+      - alert: FireMQDefinitionsHigh
+        expr: firemq_definitions_memory_bytes / (firemq_definitions_memory_limit_bytes > 0) > 0.8
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Queues, exchanges and bindings on {{ $labels.instance }} use {{ $value | humanizePercentage }} of their memory limit"
+          runbook_url: https://github.com/firemq/firemq/blob/main/docs/troubleshooting.md#an-application-leaks-objects
 
       - alert: FireMQOpenFilesHigh
         expr: rabbitmq_process_open_fds / rabbitmq_process_max_fds > 0.8

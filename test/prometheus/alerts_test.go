@@ -108,6 +108,9 @@ func reports(t *testing.T, b *brokertest.Broker, code, cause string) {
 func startHealthy(t *testing.T) *site {
 	t.Helper()
 	s := startSite(t, 90*day, "--bucket", "file://"+t.TempDir())
+	for _, name := range []string{"max-bytes", "max-publish-rate"} {
+		s.API.Call(t, "PUT", "/api/vhost-limits/%2F/"+name, map[string]int{"value": 1 << 30})
+	}
 	secure, err := amqp.DialTLS("amqps://guest:guest@"+s.Addr("amqps"), &tls.Config{InsecureSkipVerify: true})
 	must.Succeed(t, err)
 	t.Cleanup(func() { secure.Close() })

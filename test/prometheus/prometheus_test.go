@@ -73,6 +73,7 @@ func TestAlerts(t *testing.T) {
 		{"check", "rules", filepath.Join(dir, "alerts.yml")},
 		{"test", "rules", filepath.Join("testdata", "alerts_test.yml"), filepath.Join("testdata", "cluster_alerts_test.yml")},
 		{"test", "rules", filepath.Join("testdata", "bucket_alerts_test.yml"), filepath.Join("testdata", "failover_alerts_test.yml")},
+		{"test", "rules", filepath.Join("testdata", "usage_alerts_test.yml")},
 	} {
 		if out, err := promtool(t, nil, args...); err != nil {
 			t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
