@@ -23,7 +23,8 @@ var scenarios = map[string]func(*rig){
 	"no credit": noCredit, "poison": poison, "oversized": oversized, "retained": retained,
 	"terminated": terminatedShovel, "refused": refusedMessage, "upstream": missingUpstream,
 	"kafka": kafka, "limits": limits, "storage": storage, "bucket": bucket, "cluster": cluster,
-	"trash": droppedToTrash,
+	"trash": droppedToTrash, "full queue": fullQueue, "full exchange": fullExchange, "long stream": longStream,
+	"open segment": openSegment, "small queues": smallQueues, "owner limits": ownerLimits,
 }
 
 func TestEveryFixWorks(t *testing.T) {
@@ -219,7 +220,7 @@ func kafka(r *rig) {
 func limits(r *rig) {
 	r.start(brokertest.Options{Flags: []string{"--max-connections", "1"}})
 	r.channel(0)
-	r.contains(r.follow("connections-at-limit"), "guest")
+	r.contains(r.paste(r.commands("connections-at-limit")[0]), "guest")
 	for i, suspend := range []string{"rabbitmqctl stop_app", "rabbitmq-upgrade drain"} {
 		r.shell(suspend)
 		r.paste(r.commands("listeners-suspended")[i])

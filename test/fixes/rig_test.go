@@ -76,8 +76,12 @@ type rig struct {
 func (r *rig) start(o brokertest.Options) {
 	o.Data = r.TempDir()
 	r.broker = brokertest.Start(r, o)
+	r.addVHost(vhost, "guest")
+}
+
+func (r *rig) addVHost(vhost, user string) {
 	r.put(object{}, "vhosts", vhost)
-	r.put(object{"configure": ".*", "write": ".*", "read": ".*"}, "permissions", vhost, "guest")
+	r.put(object{"configure": ".*", "write": ".*", "read": ".*"}, "permissions", vhost, user)
 }
 
 // startWithQueue also declares the queue, and publishes one message with 10 kB of headers to it.
