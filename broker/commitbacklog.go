@@ -35,3 +35,6 @@ func (b *Broker) openGate() {
 		b.gateTimer.Reset(gateRetry)
 	}
 }
+
+// CommitBacklog returns the uncommitted bytes above which bulk publishers wait now.
+func (u *Usage) CommitBacklog() int64 { return u.b.backlog.Target() }

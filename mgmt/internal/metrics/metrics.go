@@ -167,6 +167,7 @@ func (s *Source) writeOwn(e *exposition) {
 		e.one("firemq_journal_records_total", "counter", "Records appended to the journal", j.Records)
 		e.one("firemq_journal_appended_bytes_total", "counter", "Bytes appended to the journal", j.Appended)
 		e.one("firemq_journal_commits_total", "counter", "Group commits", j.Commits)
+		e.one("firemq_journal_backlog_target_bytes", "gauge", "Uncommitted bytes above which bulk publishers are throttled", s.Broker.Usage().CommitBacklog())
 		e.one("firemq_journal_syncs_total", "counter", "Journal fsyncs", j.Syncs)
 		e.family("firemq_journal_last_sync_seconds", "gauge", "Duration of the last fsync")
 		e.float("firemq_journal_last_sync_seconds", nil, j.LastSync.Seconds())
