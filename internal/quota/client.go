@@ -29,6 +29,7 @@ type Client struct {
 	active bool                      // see Refresh
 	ticket bool                      // the next message is admitted
 	shares *[2][len(rateNames)]Share // by owner; nil until it has had a limit
+	turnAt int64                     // up to which NextTurn has counted the wait
 
 	advisory  bool        // its protocol asks it to stop, so publishes can be in flight; immutable
 	warned    atomic.Bool // it was asked before it could publish
@@ -216,9 +217,27 @@ func (c *Client) unblock(s *Space) {
 // Delay books the client's next turn at its rates. If the result is positive, the caller waits that
 // long and asks again.
 func (c *Client) Delay() time.Duration {
-	var longest time.Duration
-	var counter *atomic.Int64
+	delay, counter := c.book(monotonic.Nanos())
+	delay = min(delay, maxSleep)
+	if counter != nil {
+		counter.Add(int64(delay))
+	}
+	return delay
+}
+
+// NextTurn is Delay for a protocol that tells its client the whole wait. It may be called at any time.
+func (c *Client) NextTurn() time.Duration {
 	now := monotonic.Nanos()
+	delay, counter := c.book(now)
+	if counter != nil {
+		counter.Add(max(now+int64(delay)-max(now, c.turnAt), 0))
+	}
+	c.turnAt = now + int64(delay)
+	return delay
+}
+
+// book also returns the counter of the rate that causes the delay, or nil.
+func (c *Client) book(now int64) (longest time.Duration, counter *atomic.Int64) {
 	for i, o := range c.owners {
 		c.useRates(i, o.current(), now)
 		for j := range c.shares[i] {
@@ -227,11 +246,7 @@ func (c *Client) Delay() time.Duration {
 			}
 		}
 	}
-	longest = min(longest, maxSleep)
-	if counter != nil {
-		counter.Add(int64(longest))
-	}
-	return longest
+	return longest, counter
 }
 
 func (c *Client) useRates(owner int, l *limits, now int64) {

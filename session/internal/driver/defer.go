@@ -79,6 +79,7 @@ func (d *Driver) Gated() bool {
 func (d *Driver) Waiting() bool { return d.active || d.conn != nil && d.conn.Kept() }
 
 // Defer copies a frame for a later Protocol.Read if it cannot run now, and reports whether it did.
+// An empty frame stands for an incomplete one that must not be read meanwhile.
 func (d *Driver) Defer(c Class, frame []byte) bool {
 	if c == Heartbeat {
 		return false
@@ -208,6 +209,7 @@ func (d *Driver) replay() {
 	frames, at, fail, fatal := d.frames, d.failAt, d.fail, d.fatal
 	if fail == nil && fatal == nil && len(frames) == 0 && d.blocks(Publish, 0) { // within a frame
 		d.onLimit = false
+		d.onPublish = true
 		d.arm()
 		return
 	}
