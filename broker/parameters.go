@@ -1,6 +1,9 @@
 package broker
 
-import "github.com/firemq/firemq/broker/internal/catalog"
+import (
+	"github.com/firemq/firemq/broker/internal/catalog"
+	"github.com/firemq/firemq/internal/kafkaquota"
+)
 
 // Parameters lists the parameters by vhost, component and name.
 func (b *Broker) Parameters() []Parameter {
@@ -10,7 +13,12 @@ func (b *Broker) Parameters() []Parameter {
 }
 
 // PutParameter creates or replaces a parameter. No lock may be held.
-func (b *Broker) PutParameter(p Parameter) error { return b.changeParameter(catalog.OpPutParameter, p) }
+func (b *Broker) PutParameter(p Parameter) error {
+	if p.Component == kafkaquota.Component {
+		return b.putKafkaQuota(p)
+	}
+	return b.changeParameter(catalog.OpPutParameter, p)
+}
 
 // DeleteParameter deletes a parameter if it exists and, unless p.Revision is 0, has that revision.
 func (b *Broker) DeleteParameter(p Parameter) error {

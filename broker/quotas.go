@@ -82,7 +82,7 @@ func (u *Usage) HasQuotas() bool {
 	u.b.topo.RLock()
 	defer u.b.topo.RUnlock()
 	for _, v := range u.b.topo.vhosts {
-		if quota.HasExtensions(v.limits) {
+		if quota.HasExtensions(v.limits) || v.kafkaQuotas.Len() > 0 {
 			return true
 		}
 	}

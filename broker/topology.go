@@ -215,8 +215,10 @@ func (t *topology) apply(c *change) (err error) {
 		}
 	case catalog.OpPutParameter:
 		c.Local.changed = t.parameters.Put(c.VHost, *c.Parameter)
+		err = v.mirrorKafkaQuota(c)
 	case catalog.OpDeleteParameter:
 		c.Local.changed = t.parameters.Delete(c.VHost, *c.Parameter)
+		err = v.mirrorKafkaQuota(c)
 	case catalog.OpCreateACLs, catalog.OpDeleteACLs:
 		err = v.acls.apply(c)
 	case catalog.OpVHostMeta:
