@@ -8,6 +8,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/definitions"
 	"github.com/firemq/firemq/internal/acl"
+	"github.com/firemq/firemq/internal/kafkaquota"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
@@ -138,7 +139,7 @@ func putParameter(r *request, input input[ops.ParameterChange]) error {
 	switch component {
 	case componentPolicy:
 		return badRequest("policies may not be set using this method")
-	case componentOperatorPolicy, componentLimits, linkdef.ComponentShovel, linkdef.ComponentUpstream, linkdef.ComponentUpstreamSet:
+	case componentOperatorPolicy, componentLimits, kafkaquota.Component, linkdef.ComponentShovel, linkdef.ComponentUpstream, linkdef.ComponentUpstreamSet:
 	default:
 		return badRequestf("Validation failed\n\ncomponent %s not found\n", component)
 	}
@@ -160,6 +161,9 @@ func putParameter(r *request, input input[ops.ParameterChange]) error {
 		return r.putLink(component, value)
 	}
 	r.auditDetails = []any{"value", auditText(value)} // only links have passwords
+	if component == kafkaquota.Component {
+		return r.putKafkaQuota(value)
+	}
 	if component == componentOperatorPolicy {
 		if !r.user.HasTag(tagAdministrator) {
 			return notAuthorised("Not administrator user")
@@ -192,6 +196,8 @@ func deleteParameter(r *request) error {
 	switch r.vars["component"] {
 	case linkdef.ComponentShovel, linkdef.ComponentUpstream, linkdef.ComponentUpstreamSet:
 		return r.deleteLink(r.vars["component"], ops.ParameterNotFound)
+	case kafkaquota.Component:
+		return r.deleteKafkaQuota()
 	case componentPolicy:
 		return badRequest("policies may not be cleared using this method")
 	case componentOperatorPolicy:

@@ -29,7 +29,7 @@ func (m *importer) apply(policies *broker.PolicyUpdate, r *broker.Review) error 
 	if e := policies.Review(r); e != nil {
 		return e
 	}
-	if m.storesQuotas() {
+	if m.storesQuotas() || len(m.kafkaQuotas) > 0 {
 		if e := m.b.Usage().Enable(); e != nil {
 			return e
 		}
@@ -61,6 +61,9 @@ func (m *importer) apply(policies *broker.PolicyUpdate, r *broker.Review) error 
 	// No user and no permission may exist without the Deny that limits it.
 	if err := m.createACLs(); err != nil {
 		return err
+	}
+	for _, p := range m.kafkaQuotas {
+		note(m.b.PutParameter(p))
 	}
 	m.deriveSCRAM()
 	note(m.applyUsers())

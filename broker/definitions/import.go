@@ -12,6 +12,7 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/internal/acl"
 	"github.com/firemq/firemq/internal/jsonobject"
+	"github.com/firemq/firemq/internal/kafkaquota"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/internal/misspelt"
 	"github.com/firemq/firemq/mgmt/api"
@@ -86,6 +87,9 @@ func Import(b *broker.Broker, document []byte, o ImportOptions) (api.ImportRepor
 		"shovels": m.countLinks(linkdef.ComponentShovel), "federation_upstreams": m.countLinks(linkdef.ComponentUpstream),
 		"federation_upstream_sets": m.countLinks(linkdef.ComponentUpstreamSet),
 	}
+	if len(m.kafkaQuotas) > 0 {
+		objects["kafka_quotas"] = len(m.kafkaQuotas)
+	}
 	for _, list := range m.acls {
 		objects[aclsSection] += len(list)
 	}
@@ -123,6 +127,7 @@ type importer struct {
 	exchanges   []inVHost[broker.ExchangeDeclare]
 	queues      []inVHost[broker.QueueDeclare]
 	bindings    []route.Binding
+	kafkaQuotas []broker.Parameter
 	kafkaTopics []broker.TopicDef
 	acls        map[string][]*acl.ACL // by vhost
 }
@@ -473,6 +478,8 @@ func (m *importer) readParameter(b jsonobject.Object) {
 	switch component {
 	case operatorPolicy:
 		m.readPolicy(b, value, true)
+	case kafkaquota.Component:
+		m.readKafkaQuota(vhost, name, b["value"])
 	case linkdef.ComponentShovel, linkdef.ComponentUpstream, linkdef.ComponentUpstreamSet:
 		m.readLink(vhost, component, name, b)
 	case vhostLimits:

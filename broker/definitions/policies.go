@@ -10,6 +10,7 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/jsonobject"
+	"github.com/firemq/firemq/internal/kafkaquota"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/mgmt/api"
 )
@@ -52,7 +53,7 @@ func (f *file) policies(s *broker.Snapshot) error {
 			if err := addPolicy(s, p.VHost, p.Name, r, true, p.Semantics == rabbitMQSemantics); err != nil {
 				return err
 			}
-		case linkdef.ComponentShovel, linkdef.ComponentUpstream, linkdef.ComponentUpstreamSet:
+		case linkdef.ComponentShovel, linkdef.ComponentUpstream, linkdef.ComponentUpstreamSet, kafkaquota.Component:
 			value := string(jsonobject.Encode(p.Value)) // without the file's indentation
 			s.Parameters = append(s.Parameters, broker.Parameter{VHost: p.VHost, Component: p.Component, Name: p.Name, Value: value, Owner: p.Owner})
 		case vhostLimits:
