@@ -27,8 +27,8 @@ var (
 	errFilterWork = wire.Errorf(wire.InvalidRequest, "the filters search or match too many ACLs; send them in several requests")
 )
 
-// aclError converts an error of the broker or of a validation. No client retries the code.
-func aclError(err error) *wire.Error {
+// invalidRequest converts an error of the broker or of a validation. No client retries the code.
+func invalidRequest(err error) *wire.Error {
 	return &wire.Error{Code: wire.InvalidRequest, Text: err.Error()}
 }
 
@@ -38,7 +38,7 @@ func aclFilter(f *kmsg.DeleteACLsRequestFilter) (acl.Filter, *wire.Error) {
 		Principal: f.Principal, Host: f.Host, Operation: acl.Operation(f.Operation), Permission: acl.Permission(f.PermissionType),
 	}
 	if err := filter.Validate(); err != nil {
-		return filter, aclError(err)
+		return filter, invalidRequest(err)
 	}
 	return filter, nil
 }
@@ -77,11 +77,11 @@ func (s *Session) describeACLs(r *kmsg.DescribeACLsRequest) {
 	s.offload(func() {
 		found = acls.List(filter)
 		result.Resources = groupByResource(found)
-	}, func() { s.respondBuilt(len(found), result, s.awaitACLs) })
+	}, func() { s.respondBuilt(len(found), result, s.awaitCatalog) })
 }
 
-// awaitACLs keeps a deposed leader from confirming a state that it has not had to write.
-func (s *Session) awaitACLs() {
+// awaitCatalog keeps a deposed leader from confirming a state that it has not had to write.
+func (s *Session) awaitCatalog() {
 	s.conn.AwaitLeadership()
 	s.conn.AwaitTopology()
 }
@@ -118,7 +118,7 @@ func (s *Session) createACLs(r *kmsg.CreateACLsRequest) {
 				Principal: c.Principal, Host: c.Host, Operation: acl.Operation(c.Operation), Permission: acl.Permission(c.PermissionType),
 			}
 			if err := a.Validate(); err != nil {
-				invalid[i] = aclError(err)
+				invalid[i] = invalidRequest(err)
 			} else {
 				valid = append(valid, a)
 			}
@@ -135,7 +135,7 @@ func (s *Session) createACLs(r *kmsg.CreateACLsRequest) {
 		for _, note := range notes { // Kafka's tools show no message after a success
 			s.peer.Log(slog.LevelWarn, "Deny ACL also restricts other protocols", "effect", note)
 		}
-		s.respondBuilt(len(r.Creations), result, s.awaitACLs)
+		s.respondBuilt(len(r.Creations), result, s.awaitCatalog)
 	})
 }
 
@@ -168,7 +168,7 @@ func (s *Session) deleteACLs(r *kmsg.DeleteACLsRequest) {
 		for i := 0; i < len(r.Filters) && failure != nil; i++ {
 			result.Results[i].ErrorCode, result.Results[i].ErrorMessage = explain(failure, i)
 		}
-	}, func() { s.respondBuilt(len(r.Filters)+len(all), result, s.awaitACLs) })
+	}, func() { s.respondBuilt(len(r.Filters)+len(all), result, s.awaitCatalog) })
 }
 
 func describeDeleted(list []*acl.ACL) (described []kmsg.DeleteACLsResponseResultMatchingACL) {
@@ -185,7 +185,7 @@ func describeDeleted(list []*acl.ACL) (described []kmsg.DeleteACLsResponseResult
 func (s *Session) changeACLs(action string, change func(*broker.ACLs, []*acl.ACL) ([]*acl.ACL, *broker.Error), list []*acl.ACL) *wire.Error {
 	changed, e := change(s.conn.State().ACLs(), list)
 	if e != nil {
-		return aclError(e)
+		return invalidRequest(e)
 	}
 	for _, a := range changed {
 		s.b.Audit(s.conn.User(), s.peer.Info.Remote, action, "vhost", s.conn.VHost(), "acl", a.String())

@@ -153,11 +153,3 @@ func (s *Session) listReassignments(*kmsg.ListPartitionReassignmentsRequest) {
 	result.ErrorCode, result.ErrorMessage = s.checkCluster(acl.Describe, anyTag, "list reassignments").Fields()
 	s.respond(result)
 }
-
-// describeQuotas has nothing to list, because no quota can be set.
-func (s *Session) describeQuotas(*kmsg.DescribeClientQuotasRequest) {
-	// Clients take a null list for an error.
-	result := &kmsg.DescribeClientQuotasResponse{Entries: []kmsg.DescribeClientQuotasResponseEntry{}}
-	result.ErrorCode, result.ErrorMessage = s.checkCluster(acl.DescribeConfigs, anyTag, "describe quotas").Fields()
-	s.respond(result)
-}

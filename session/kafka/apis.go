@@ -66,6 +66,7 @@ func init() { // the handlers refer to the table
 		kmsg.AlterPartitionAssignments:    {0, 1, decoded((*Session).reassignPartitions)},
 		kmsg.ListPartitionReassignments:   {0, 0, decoded((*Session).listReassignments)},
 		kmsg.DescribeClientQuotas:         {0, 1, decoded((*Session).describeQuotas)},
+		kmsg.AlterClientQuotas:            {0, 1, decoded((*Session).alterQuotas)},
 		kmsg.DescribeUserSCRAMCredentials: {0, 0, decoded((*Session).describeCredentials)},
 		kmsg.AlterUserSCRAMCredentials:    {0, 0, decoded((*Session).alterCredentials)},
 
@@ -74,7 +75,6 @@ func init() { // the handlers refer to the table
 		kmsg.DeleteACLs:   {0, 3, decoded((*Session).deleteACLs)},
 
 		// These only refuse; see unsupported.go.
-		kmsg.AlterClientQuotas:       {0, 1, decoded((*Session).alterQuotas)},
 		kmsg.CreateDelegationToken:   {0, 3, decoded((*Session).createDelegationToken)},
 		kmsg.RenewDelegationToken:    {0, 2, decoded((*Session).renewDelegationToken)},
 		kmsg.ExpireDelegationToken:   {0, 2, decoded((*Session).expireDelegationToken)},

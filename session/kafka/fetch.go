@@ -9,6 +9,8 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
+	"github.com/firemq/firemq/internal/kafkaquota"
+	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/pool"
 	"github.com/firemq/firemq/session/internal/driver"
 )
@@ -39,7 +41,8 @@ type fetcher struct {
 
 	session  fetchSession
 	versions fetchVersions
-	retries  []*fetchPartition // had an error in the last response
+	retries  []*fetchPartition  // had an error in the last response
+	quota    *kafkaquota.Client // nil until the vhost has had a quota
 	timer    *time.Timer
 	reads    uint64 // of a partition, so far
 
@@ -76,6 +79,7 @@ func newFetcher(s *Session) *fetcher {
 
 func (f *fetcher) begin(r *wire.FetchRequest, full bool) {
 	f.fetches++
+	f.selectQuota()
 	f.fetch = fetch{
 		header: wire.Request{Version: f.s.request.Version, CorrelationID: f.s.request.CorrelationID},
 		full:   full, begunAt: currentVersions(f.s.conn),
@@ -112,6 +116,9 @@ func (f *fetcher) close() {
 	f.mu.Lock()
 	f.closed = true
 	f.timer.Stop()
+	if f.quota != nil {
+		f.quota.Close(monotonic.Nanos())
+	}
 	f.mu.Unlock()
 	f.clear()
 }
@@ -132,8 +139,9 @@ func (f *fetcher) run() {
 			return
 		}
 	}
+	mayRead := f.quota == nil || f.awaitTurn()
 	f.timer.Reset(f.wait)
-	for expired := f.wait <= 0; !f.read() && !expired; {
+	for expired := f.wait <= 0; mayRead && !f.read() && !expired; {
 		select {
 		case <-f.signal:
 		case <-f.virtual.changed:
@@ -296,6 +304,10 @@ func (f *fetcher) send() {
 	r := fetchResponses.Get().(*wire.FetchResponse)
 	defer fetchResponses.Put(r)
 	r.Version, r.CorrelationID, r.SessionID = f.header.Version, f.header.CorrelationID, f.session.id
+	r.ThrottleMillis = 0
+	if f.quota != nil {
+		r.ThrottleMillis = throttleMillis(f.quota.Take(f.size, monotonic.Nanos()))
+	}
 	r.Partitions = slices.Grow(r.Partitions[:0], len(parts))[:len(parts)]
 	for i, p := range parts {
 		r.Partitions[i] = wire.FetchedPartition{

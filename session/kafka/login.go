@@ -67,6 +67,7 @@ func (s *Session) connect() *broker.Error {
 	s.opt.Host, s.opt.Port = cmp.Or(s.opt.Host, s.reachedHost), cmp.Or(s.opt.Port, s.reachedPort)
 	s.groups = s.hub.Coordinator(s.conn.VHost(), s.conn.State())
 	s.origin = s.groups.Connect()
+	s.quotas = s.conn.State().KafkaQuotas()
 	s.state = open
 	return nil
 }

@@ -30,6 +30,9 @@ func (p *peer) Leaving() {
 	if p.s.origin != nil {
 		p.s.origin.Close()
 	}
+	if t := p.s.throttle; t != nil {
+		t.quota.Close(monotonic.Nanos())
+	}
 	if f := p.s.fetcher; f != nil {
 		p.s.conn.ReadStreams(f.close)
 	}

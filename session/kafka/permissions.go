@@ -145,7 +145,8 @@ func (s *Session) authorizedOperations(q broker.KafkaRequest) (set int32) {
 
 // clusterTags has the operations on the cluster that need no ACL.
 var clusterTags = map[acl.Operation]string{
-	acl.Alter: administratorTag, acl.Describe: monitoringTag, acl.DescribeConfigs: anyTag, acl.IdempotentWrite: anyTag,
+	acl.Alter: administratorTag, acl.AlterConfigs: administratorTag, acl.Describe: monitoringTag,
+	acl.DescribeConfigs: anyTag, acl.IdempotentWrite: anyTag,
 }
 
 func (s *Session) clusterOperations() (set int32) {

@@ -63,7 +63,7 @@ func (s *Session) produce() {
 		s.keepProduce()
 		walk(s, p.request.Partitions, lookupCost, func(part *wire.ProducePartition) {
 			p.batches = append(p.batches, s.admitBatch(part))
-		}, s.checkAndStore)
+		}, s.storeWhenRoom)
 		return
 	}
 	size, compressed := 0, false
@@ -74,7 +74,7 @@ func (s *Session) produce() {
 		compressed = compressed || b != nil && b.Compressed() || p.batches[len(p.batches)-1].needsRecoding(b)
 	}
 	transaction := s.findUnadded()
-	if !compressed && transaction <= maxInlineTransaction && s.conn.ReserveStreamWrite(size) {
+	if !compressed && transaction <= maxInlineTransaction && !s.awaitsSpace() && s.conn.ReserveStreamWrite(size) {
 		p.check()
 		if transaction > 0 {
 			s.conn.Charge(recordCost + transaction)
@@ -86,7 +86,7 @@ func (s *Session) produce() {
 	// Decompression and a large transaction's record are too slow for an event loop, and the input is
 	// gone when the disk has space.
 	s.keepProduce()
-	s.checkAndStore()
+	s.storeWhenRoom()
 }
 
 // keepProduce copies the request, so that it outlasts the turn.
@@ -119,6 +119,9 @@ func (s *Session) admitBatch(part *wire.ProducePartition) (b batch) {
 			len(part.Records), s.opt.MaxMessageSize)
 	default:
 		b.topic, b.stream, b.err = s.requestedPartition(part.Topic, part.Index, acl.Write)
+	}
+	if b.err == nil && s.throttle != nil {
+		b.err = s.limitBatch(b.stream, part.Records)
 	}
 	if b.err == nil {
 		b.codec = b.stream.Stream().Settings().Batch.Codec
@@ -190,7 +193,7 @@ func (s *Session) finishProduce() {
 	topics := p.response.Topics[:0]
 	var failure *wire.Error
 	for i, part := range p.request.Partitions {
-		if e := p.batches[i].err; e != nil {
+		if e := p.batches[i].err; e != nil && e.Code != postponedCode { // retries would flood the log
 			failure = e
 		}
 		if i == 0 || p.request.Partitions[i-1].Topic != part.Topic {
@@ -200,6 +203,9 @@ func (s *Session) finishProduce() {
 		t.Partitions = t.Partitions[:len(t.Partitions)+1]
 	}
 	p.response.Topics = topics
+	if s.throttle != nil {
+		p.response.ThrottleMillis = s.chargeProduced()
+	}
 	if p.request.Acks != 0 {
 		s.peer.Lock()
 		p.pending = appendResponse(p.pending, &s.request, &p.response)

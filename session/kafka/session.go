@@ -16,6 +16,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/flow"
 	wire "github.com/firemq/firemq/internal/frames/kafka"
+	"github.com/firemq/firemq/internal/kafkaquota"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/driver"
 	"github.com/firemq/firemq/session/kafka/internal/kafkagroup"
@@ -82,6 +83,7 @@ type Session struct {
 	ch       *broker.Channel
 	groups   *kafkagroup.Coordinator
 	origin   *kafkagroup.Connection
+	quotas   *kafkaquota.Table
 	request  wire.Request // the one being handled; its bytes are valid only in its first turn
 	resume   func()       // ends the current wait; nil if there is none
 	draining bool         // the wait is for the outbox
@@ -90,6 +92,7 @@ type Session struct {
 	fetcher  *fetcher
 	login    login
 	producer producer
+	throttle *throttle // nil until a quota or a limit has applied
 	matched  patternMatch
 	searched partialSearch // lent to searchTimes while the reader waits
 
@@ -114,7 +117,7 @@ func New(o session.Outbox, b *broker.Broker, hub *Hub, opt Options) *Session {
 	s.peer.s = s
 	s.peer.Init(o, b, &s.peer, driver.Config{
 		Protocol: broker.ProtocolKafka, Memory: sessionMemory, HandshakeTimeout: opt.HandshakeTimeout,
-		Pauses: opt.Pauses, Log: opt.Log,
+		Pauses: opt.Pauses, Log: opt.Log, AppliesLimits: true,
 	})
 	s.peer.Info.VHost, s.peer.Info.ChannelMax = cmp.Or(opt.VHost, "/"), 1
 	return s
@@ -155,6 +158,10 @@ func (s *Session) read(b []byte) (n, size int) {
 		}
 		size = 4 + int(declared)
 		class := s.classify(key)
+		waits := class == driver.Publish && s.limited() && s.awaitTurn(rest[:min(size, len(rest))], size)
+		if waits && size > len(rest) {
+			return n, 0 // announcing its size would keep the large messages of other vhosts waiting
+		}
 		if size > len(rest) {
 			s.peer.Incomplete(class, 0)
 			return n, size

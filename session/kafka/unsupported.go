@@ -11,12 +11,8 @@ import (
 // these error codes. APIs that clients use only because they are advertised, such as
 // OffsetForLeaderEpoch, must not be added.
 
-var (
-	errQuotas = wire.Errorf(wire.InvalidRequest,
-		"FireMQ does not support client quotas; limit connections with firemq ctl set-user-limit")
-	errDelegation = wire.Errorf(wire.DelegationTokenAuthDisabled,
-		"FireMQ does not support delegation tokens; log in with a password or an OAuth 2 token")
-)
+var errDelegation = wire.Errorf(wire.DelegationTokenAuthDisabled,
+	"FireMQ does not support delegation tokens; log in with a password or an OAuth 2 token")
 
 // maxExplained is how many items of a response get an error message. The others have only the code,
 // so that a response stays about as small as its request.
@@ -28,24 +24,6 @@ func explain(e *wire.Error, position int) (code int16, message *string) {
 		return e.Code, nil
 	}
 	return e.Fields()
-}
-
-func (s *Session) alterQuotas(r *kmsg.AlterClientQuotasRequest) {
-	s.refused(errQuotas)
-	items := len(r.Entries)
-	for _, entry := range r.Entries {
-		items += len(entry.Entity)
-	}
-	s.respondWith(items, func() response {
-		results := make([]kmsg.AlterClientQuotasResponseEntry, len(r.Entries))
-		for i, entry := range r.Entries {
-			results[i].ErrorCode, results[i].ErrorMessage = explain(errQuotas, i)
-			for _, part := range entry.Entity {
-				results[i].Entity = append(results[i].Entity, kmsg.AlterClientQuotasResponseEntryEntity{Type: part.Type, Name: part.Name})
-			}
-		}
-		return &kmsg.AlterClientQuotasResponse{Entries: results}
-	}, nil)
 }
 
 func (s *Session) createDelegationToken(*kmsg.CreateDelegationTokenRequest) {

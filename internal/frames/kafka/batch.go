@@ -58,6 +58,9 @@ func CutBatch(b []byte) (batch Batch, rest []byte) {
 // Offset returns the offset of the first record, even if compaction has removed that.
 func (b Batch) Offset() uint64 { return be.Uint64(b) }
 
+// BaseTimestamp returns the time to which the records' timestamps are relative, in Unix ms.
+func (b Batch) BaseTimestamp() int64 { return int64(be.Uint64(b[atTimestamp:])) }
+
 // End returns the offset after the last record. Compaction can leave gaps before that.
 func (b Batch) End() uint64 { return b.Offset() + uint64(be.Uint32(b[atLastDelta:])) + 1 }
 

@@ -17,6 +17,7 @@ const (
 	OffsetMetadataTooLarge      = 12
 	CoordinatorNotAvailable     = 15
 	InvalidTopic                = 17
+	NotEnoughReplicas           = 19
 	InvalidRequiredAcks         = 21
 	IllegalGeneration           = 22
 	InconsistentGroupProtocol   = 23

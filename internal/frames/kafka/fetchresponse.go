@@ -8,11 +8,12 @@ import (
 // FetchResponse is a response of the versions 4 to 18. It is encoded without its records, so that
 // those can be sent from the buffers into which they were read.
 type FetchResponse struct {
-	Version       int16
-	CorrelationID int32
-	ErrorCode     int16
-	SessionID     int32
-	Partitions    []FetchedPartition // consecutive ones of a topic share its entry
+	Version        int16
+	CorrelationID  int32
+	ThrottleMillis int32
+	ErrorCode      int16
+	SessionID      int32
+	Partitions     []FetchedPartition // consecutive ones of a topic share its entry
 }
 
 // FetchedPartition is one partition of a FetchResponse.
@@ -60,7 +61,7 @@ func (r *FetchResponse) AppendTo(dst []byte) []byte {
 	e.int32(0) // the size
 	e.int32(r.CorrelationID)
 	e.noTags()
-	e.int32(0) // the throttle time
+	e.int32(r.ThrottleMillis)
 	if r.Version >= fetchWithSessions {
 		e.int16(r.ErrorCode)
 		e.int32(r.SessionID)

@@ -146,6 +146,7 @@ const MaxProduceItems = 1 << 16
 type Produce struct {
 	TransactionalID string
 	Acks            int16
+	TimeoutMillis   int32
 	Partitions      []ProducePartition
 }
 
@@ -156,8 +157,10 @@ type ProducePartition struct {
 	Records []byte
 }
 
-// Parse reuses p.Partitions, and reports whether the request is well-formed and within the limit.
-func (p *Produce) Parse(r *Request) bool {
+// ParseStart reads the fields before the topics, and reports whether r has them. r may be incomplete.
+func (p *Produce) ParseStart(r *Request) bool { return !p.parseStart(r).malformed }
+
+func (p *Produce) parseStart(r *Request) decoder {
 	const firstWithTransactions, firstFlexible = 3, 9
 	d := decoder{rest: r.rest, flexible: r.Version >= firstFlexible}
 	d.skipTags()
@@ -166,7 +169,13 @@ func (p *Produce) Parse(r *Request) bool {
 		p.TransactionalID = borrowed(d.text())
 	}
 	p.Acks = d.int16()
-	d.int32() // the timeout is for replicas, but a commit here either succeeds or ends the connection
+	p.TimeoutMillis = d.int32()
+	return d
+}
+
+// Parse reuses p.Partitions, and reports whether the request is well-formed and within the limit.
+func (p *Produce) Parse(r *Request) bool {
+	d := p.parseStart(r)
 	p.Partitions = p.Partitions[:0]
 	topics := d.length()
 	items := topics
