@@ -50,7 +50,8 @@ func TestInteropUnsupportedFeaturesFailAtOnce(t *testing.T) {
 	s.startCustomGroup()
 	empty := writeFile(t, nil)
 	s.runTools([]toolStep{
-		{"! configs --alter --user guest --add-config producer_byte_rate=1024", `does not support client quotas`},
+		{"! configs --alter --user guest --add-config request_percentage=50", `does not support the quota "request_percentage"`},
+		{"! configs --alter --ip-defaults --add-config connection_creation_rate=5", `does not support quotas for the entity type "ip"`},
 		{"! delegation-tokens --describe --command-config " + empty, `Delegation Token feature is not enabled`},
 		{"! delegation-tokens --create --max-life-time-period -1 --command-config " + empty, `Delegation Token feature is not enabled`},
 		{"! features --bootstrap-server ADDRESS upgrade --feature share.version=1", `does not support UPDATE_FEATURES`},
