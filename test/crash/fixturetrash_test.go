@@ -16,11 +16,10 @@ func (s *session) ctl(line string) string {
 	return command(s.t, 0, s.data, strings.Fields("ctl "+line)...)
 }
 
-// FIREMQ_WRITE_FIXTURES=13 wrote the fixture. It has each kind of entry twice: in its checkpoint and
-// definitions, and in the journal after those.
+// FIREMQ_WRITE_FIXTURES=13 wrote the fixture; see writeSavedAndLogged.
 func TestTrashFixtureOpensWhole(t *testing.T) {
 	if os.Getenv("FIREMQ_WRITE_FIXTURES") == "13" {
-		writeTrashFixture(t)
+		writeSavedAndLogged(t, "format13-trash", (*session).fillTrash)
 	}
 	original := openSession(t, fixture(t, "format13-trash"), "--no-expiry")
 	archive, restored := filepath.Join(t.TempDir(), "backup"), t.TempDir()
@@ -44,17 +43,18 @@ func TestTrashFixtureOpensWhole(t *testing.T) {
 	}
 }
 
-func writeTrashFixture(t *testing.T) {
+// writeSavedAndLogged writes a fixture that has its content twice: in the checkpoint and the definitions,
+// and in the journal after those.
+func writeSavedAndLogged(t *testing.T, fixtureName string, fill func(s *session, part string)) {
 	s := openSession(t, t.TempDir(), "--default-user", "admin", "--default-pass", "secret")
-	s.ctl(`set-policy replay acked {"keep-acknowledged":3600000}`)
-	s.fillTrash("saved")
+	fill(s, "saved")
 	s.Stop(t)
 	saved := map[string][]byte{"definitions.json": nil, "journal/catalog": nil}
 	for name := range saved {
 		saved[name] = must.Get(os.ReadFile(filepath.Join(s.data, name)))(t)
 	}
 	s = openSession(t, s.data)
-	s.fillTrash("logged")
+	fill(s, "logged")
 	s.Kill()
 	for name, content := range saved { // as if the kill had preceded their update
 		must.Succeed(t, os.WriteFile(filepath.Join(s.data, name), content, 0o600))
@@ -62,10 +62,11 @@ func writeTrashFixture(t *testing.T) {
 	for _, unused := range []string{"journal/reserve", "streams/reserve", "run/admin.sock"} {
 		os.Remove(filepath.Join(s.data, unused))
 	}
-	saveFixture(t, "format13-trash", s.data)
+	saveFixture(t, fixtureName, s.data)
 }
 
 func (s *session) fillTrash(part string) {
+	s.ctl(`set-policy replay acked {"keep-acknowledged":3600000}`)
 	for name, args := range map[string]amqp.Table{
 		"-purged": nil, "-acked": nil, "-deleted": {"x-queue-type": "quorum"}, "-stream": {"x-queue-type": "stream"},
 	} {
