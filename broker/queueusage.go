@@ -2,7 +2,6 @@ package broker
 
 import (
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -45,11 +44,7 @@ func (q *Queue) Meter() *quota.Meter {
 
 // setMeter replaces the queue's meter. q.mu must be held, unless the queue is new.
 func (q *Queue) setMeter(newMeter func(name string) *quota.Meter) {
-	_, name := q.usageName()
-	if q.IsStream() && strings.HasPrefix(name, "~amq.") { // a partition of a topic with a reserved name
-		name = name[1:]
-	}
-	meter := newMeter(name)
+	meter := newMeter(usage.NameForLimits(q.usageName()))
 	var metered *meteredQueue
 	if meter != nil {
 		metered = &meteredQueue{q, meter}

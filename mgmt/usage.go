@@ -115,7 +115,7 @@ func ownerUsage(o *usage.Owner) ops.OwnerUsage {
 	}
 	for i, l := range o.Limits {
 		out.Limits[i] = ops.LimitUsage{Name: l.Name, Max: l.Max, Reached: l.Reached, Blocked: l.Blocked, Throttled: l.Throttled.Seconds()}
-		if l.Name != quota.MaxRate && l.Name != quota.MaxByteRate {
+		if !quota.IsRate(l.Name) {
 			out.Limits[i].Used = new(l.Used)
 		}
 	}

@@ -31,6 +31,7 @@ type Reading struct {
 	pauses  *Pauses
 	reasons atomic.Uint32
 	care    atomic.Bool  // see Careful
+	limited atomic.Bool  // see Slowed
 	last    atomic.Int64 // monotonic.Nanos when it was last paused or resumed without an alarm; 0: never
 	freed   atomic.Bool
 }
@@ -81,6 +82,12 @@ func (r *Reading) Careful(on bool) {
 	r.take()
 }
 
+// Slowed is Careful for a connection that a limit on the publish rate slows down.
+func (r *Reading) Slowed(on bool) {
+	r.limited.Store(on)
+	r.take()
+}
+
 // take has little or much read at once, as the reasons are when it returns.
 func (r *Reading) take() {
 	for {
@@ -92,7 +99,7 @@ func (r *Reading) take() {
 	}
 }
 
-func (r *Reading) little() bool { return r.PublishesWait() || r.care.Load() }
+func (r *Reading) little() bool { return r.PublishesWait() || r.care.Load() || r.limited.Load() }
 
 // PublishesWait reports whether there is a reason that publishes wait for.
 func (r *Reading) PublishesWait() bool { return r.reasons.Load()&r.soft != 0 }

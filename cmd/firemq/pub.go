@@ -18,7 +18,7 @@ import (
 	fire "github.com/firemq/firemq/sdk/go"
 )
 
-// blockedNotice names all causes, because the FireMQ protocol does not tell them apart.
+// blockedNotice names all causes, because the SDK does not tell them apart.
 const blockedNotice = "publishing is blocked by a vhost limit or a resource alarm: see firemq ctl diagnose"
 
 // pubFlags say what to publish.

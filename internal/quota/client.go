@@ -11,6 +11,9 @@ import (
 // maxSleep is how soon a throttled client notices that its limit has changed.
 const maxSleep = time.Second
 
+// longWait is the wait for a rate from which a client is Slowed.
+const longWait = 10 * turnLength
+
 // Connection is the connection behind a Client. Any goroutine may call its methods.
 type Connection interface {
 	// SetBlocked and SetThrottled report the beginning and the end of a wait for space or for a rate.
@@ -26,10 +29,11 @@ type Client struct {
 	conn   Connection
 	owners [2]*Owner // the vhost and the user
 
-	active bool                      // see Refresh
-	ticket bool                      // the next message is admitted
-	shares *[2][len(rateNames)]Share // by owner; nil until it has had a limit
-	turnAt int64                     // up to which NextTurn has counted the wait
+	active      bool                      // see Refresh
+	ticket      bool                      // the next message is admitted
+	shares      *[2][len(rateNames)]Share // by owner; nil until it has had a limit
+	slowedUntil int64                     // see Slowed
+	turnAt      int64                     // up to which NextTurn has counted the wait
 
 	advisory  bool        // its protocol asks it to stop, so publishes can be in flight; immutable
 	warned    atomic.Bool // it was asked before it could publish
@@ -110,9 +114,16 @@ func (c *Client) Admit() bool {
 	if delay > 0 {
 		c.throttle(delay)
 	}
+	if delay > longWait {
+		c.slowedUntil = monotonic.Nanos() + int64(delay+maxSleep)
+	}
 	c.ticket = delay == 0
 	return c.ticket
 }
+
+// Slowed reports whether the client has recently waited long for its turn, as it does among many others.
+// Most of a large read would then wait in memory.
+func (c *Client) Slowed() bool { return monotonic.Nanos() < c.slowedUntil }
 
 // Admitted reports whether Admit has accepted a message that is not published yet.
 func (c *Client) Admitted() bool { return c.ticket }

@@ -60,6 +60,9 @@ func CountsBytes(name string) bool {
 	return name == MaxBytes || name == MaxByteRate || strings.HasPrefix(name, PrefixBytes)
 }
 
+// IsRate reports whether a limit is an amount per second.
+func IsRate(name string) bool { return name == MaxRate || name == MaxByteRate }
+
 // IsExtension reports whether a limit is one that RabbitMQ lacks. Storing it needs dataformat.Quotas.
 func IsExtension(name string) bool {
 	return VHost.Has(name) && name != MaxConnections && name != MaxQueues
@@ -90,7 +93,7 @@ func (k Kind) Check(limits map[string]int) error {
 			return fmt.Errorf("the prefix in %q is plain text, and not a pattern; omit the ^ or the *", name)
 		case int64(value) > MaxValue:
 			return fmt.Errorf("%s must not exceed %d; clear the limit to allow any amount", name, int64(MaxValue))
-		case value == 0 && (name == MaxRate || name == MaxByteRate):
+		case value == 0 && IsRate(name):
 			return fmt.Errorf("%s must be at least 1; clear the limit to allow any rate", name)
 		case isPrefix:
 			prefixes++

@@ -8,6 +8,7 @@ package usage
 import (
 	"cmp"
 	"slices"
+	"strings"
 
 	"github.com/firemq/firemq/internal/quota"
 )
@@ -53,6 +54,15 @@ const (
 	Exchange      Kind = "exchange"
 	ProtocolState Kind = "protocol_state" // a vhost has at most one, without a name
 )
+
+// NameForLimits returns the name to which limits on prefixes apply. The partitions of a topic with a
+// reserved name have a tilde before it.
+func NameForLimits(kind Kind, name string) string {
+	if kind == Stream && strings.HasPrefix(name, "~amq.") {
+		return name[1:]
+	}
+	return name
+}
 
 // Size is what an object, or the objects of a vhost, take.
 type Size struct {

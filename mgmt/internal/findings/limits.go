@@ -30,8 +30,6 @@ func (d *doctor) ownerLimits() {
 
 func isTight(l quota.Status) bool { return l.Reached || l.Used >= warningLevel(l.Max) }
 
-func isRate(l quota.Status) bool { return l.Name == quota.MaxRate || l.Name == quota.MaxByteRate }
-
 func (d *doctor) vhostLimit(v *usage.VHost, l quota.Status) {
 	var fix advice
 	f := api.Finding{Kind: "vhost", Name: v.Name, Code: "vhost-near-limit"}
@@ -44,7 +42,7 @@ func (d *doctor) vhostLimit(v *usage.VHost, l quota.Status) {
 		f.Cause += d.largestUser(v, "connection", connectionsOf)
 	case l.Name == quota.MaxQueues:
 		f.Cause += d.largestUser(v, "exclusive queue", exclusiveQueuesOf)
-	case quota.CountsBytes(l.Name) && !isRate(l):
+	case quota.CountsBytes(l.Name) && !quota.IsRate(l.Name):
 		size := storedUnder(l.Name)
 		objects, _ := ranked(v.Objects, size)
 		f.Cause += describeObjects(objects, size)
@@ -59,11 +57,7 @@ func (d *doctor) vhostLimit(v *usage.VHost, l quota.Status) {
 func storedUnder(limit string) func(*usage.Object) int64 {
 	prefix, hasPrefix := strings.CutPrefix(limit, quota.PrefixBytes)
 	return func(o *usage.Object) int64 {
-		name := o.Name
-		if o.Kind == usage.Stream && strings.HasPrefix(name, "~amq.") { // a partition of a topic with a reserved name
-			name = name[1:]
-		}
-		if hasPrefix && !strings.HasPrefix(name, prefix) {
+		if hasPrefix && !strings.HasPrefix(usage.NameForLimits(o.Kind, o.Name), prefix) {
 			return 0
 		}
 		return o.Stored.Total()
@@ -86,7 +80,7 @@ func (d *doctor) userLimit(user string, l quota.Status) {
 func describeLimit(l quota.Status, f *api.Finding, fix *advice) {
 	var effect string
 	switch {
-	case isRate(l):
+	case quota.IsRate(l.Name):
 		rate := count(int(l.Max), "message", "messages")
 		if quota.CountsBytes(l.Name) {
 			rate = sizeText(l.Max)

@@ -168,8 +168,6 @@ func appendLimits(rows []limitRow, o *usage.Owner) []limitRow {
 	return rows
 }
 
-func (l *limitRow) isRate() bool { return l.Name == quota.MaxRate || l.Name == quota.MaxByteRate }
-
 // limits has its own ranking, because alerts need a full limit even if its owner is small.
 func (w *usageWriter) limits(kind quota.Kind, all []limitRow) {
 	shown := heaviest(w, all, func(l *limitRow) float64 { return float64(bit(l.Reached)) + float64(l.Used)/float64(max(l.Max, 1)) })
@@ -187,12 +185,14 @@ func (w *usageWriter) limits(kind quota.Kind, all []limitRow) {
 		}
 	}
 	write("max", "gauge", "Value of a limit", func(l *limitRow) (float64, bool) { return float64(l.Max), true })
-	write("used", "gauge", "Use of a limit, except for rates", func(l *limitRow) (float64, bool) { return float64(l.Used), !l.isRate() })
+	write("used", "gauge", "Use of a limit, except for rates", func(l *limitRow) (float64, bool) { return float64(l.Used), !quota.IsRate(l.Name) })
 	write("reached", "gauge", "1 if clients wait or are refused at a limit", func(l *limitRow) (float64, bool) { return float64(bit(l.Reached)), true })
 	write("throttled_seconds_total", "counter", "Time for which connections have waited at a limit on the publish rate",
-		func(l *limitRow) (float64, bool) { return l.Throttled.Seconds(), l.isRate() })
+		func(l *limitRow) (float64, bool) { return l.Throttled.Seconds(), quota.IsRate(l.Name) })
 	if kind == quota.VHost {
 		write("blocked_connections", "gauge", "Connections that wait at a limit on stored bytes",
-			func(l *limitRow) (float64, bool) { return float64(l.Blocked), quota.CountsBytes(l.Name) && !l.isRate() })
+			func(l *limitRow) (float64, bool) {
+				return float64(l.Blocked), quota.CountsBytes(l.Name) && !quota.IsRate(l.Name)
+			})
 	}
 }

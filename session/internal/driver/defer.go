@@ -29,6 +29,7 @@ type deferral struct {
 	onPublish  bool  // waits for the publish gate, not for pending replies
 	onLimit    bool  // with onPublish: waits for a limit of its vhost or user
 	limited    bool  // such limits apply in this turn
+	slowed     bool  // they make its reads small
 	stopped    bool  // reading is paused with session.PauseHeld
 	checkAlarm bool  // the next publish cannot have been in flight when the alarm began
 	incoming   int   // size of the incomplete frame after frames

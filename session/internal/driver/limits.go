@@ -23,11 +23,22 @@ const (
 
 func (d *Driver) refreshLimits() {
 	d.limited = d.conn != nil && d.conn.Limits().Refresh() && !d.appliesLimits
+	d.syncReadSize()
+}
+
+func (d *Driver) syncReadSize() {
+	if slowed := d.limited && d.conn.Limits().Slowed(); slowed != d.slowed {
+		d.slowed = slowed
+		d.reading.Slowed(slowed)
+	}
 }
 
 // exceedsLimit reports whether a frame must wait for a limit. The caller then begins a deferral.
 func (d *Driver) exceedsLimit(c Class) bool {
 	d.onLimit = d.limited && c == Publish && !d.conn.Limits().Admit()
+	if d.onLimit {
+		d.syncReadSize()
+	}
 	return d.onLimit
 }
 
