@@ -12,7 +12,7 @@ import (
 const maxSleep = time.Second
 
 // longWait is the wait for a rate from which a client is Slowed.
-const longWait = 10 * turnLength
+const longWait = 50 * turnLength
 
 // Connection is the connection behind a Client. Any goroutine may call its methods.
 type Connection interface {

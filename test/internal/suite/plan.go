@@ -112,6 +112,7 @@ var rules = []rule{
 	{"root", "test/crash", "*FullDisk* SmallDisk PagingFillsTheDisk ReadOnlyDirectory"},
 
 	{"upgrade", "test/kafka", "RollingUpgrade"},
+	{"upgrade", "test/quota", "RollingUpgrade"},
 	{"upgrade", "test/qualify", "QualifyAsRoot"},
 
 	{"peers", "test/amqp10", "InteropRabbitMQ"},
