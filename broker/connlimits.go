@@ -57,7 +57,7 @@ func (ch *Channel) streamDeliveries() uint64 {
 func (c *Conn) mayStoreIn(queues ...*Queue) bool {
 	var target *quota.Meter
 	for _, q := range queues {
-		if meter := q.Meter(); meter != nil && target.Drains() {
+		if meter := q.Meter(); meter != nil && meter.Quarters() <= target.Quarters() {
 			target = meter
 		}
 	}

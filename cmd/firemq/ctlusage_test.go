@@ -24,6 +24,7 @@ func TestCtlSetsLimitsAndShowsUsage(t *testing.T) {
 	s.want(0, "list vhosts --sort bindings", "SIZE  QUEUES  EXCHANGES  BINDINGS")
 
 	s.want(1, "publish amq.default q x", "its limit max-bytes:q")
+	s.want(1, "clear-vhost-limit max-bytes:typo", "has no limit")
 	s.want(0, "clear-vhost-limit max-bytes:q")
 	s.want(0, "publish amq.default q x")
 }

@@ -158,28 +158,27 @@ func (c *Client) enter(s *Space) bool {
 // that only publishes would take all of it.
 func (c *Client) mayUseReserve(s *Space) bool {
 	const sharesPerAck = 32
-	reserve, drawn := Reserve(s.limit.Load()), s.drawn.Load()
-	if drawn >= reserve {
+	if !s.hasReserve(allQuarters) {
 		return false
 	}
 	received, unacked := c.conn.Deliveries()
 	switch {
-	case unacked && c.sinceAck.Load() < reserve/sharesPerAck:
+	case unacked && c.sinceAck.Load() < Reserve(s.limit.Load())/sharesPerAck:
 		return true
 	case received:
-		return drawn < reserve/2
+		return s.hasReserve(workerQuarters)
 	case s.working.Load() == 0:
 		return false
 	}
 	// It may publish the results of a consumer that has another connection. Its destination shows whether
 	// that would free any space.
 	if target := c.target.Load(); c.routed.Load() && (target == nil || !target.space.retired.Load()) {
-		return target.Drains() && drawn < reserve/2
+		return s.hasReserve(target.Quarters())
 	}
-	return drawn < reserve/4
+	return s.hasReserve(unprovenQuarters)
 }
 
-// RoutedTo notes a destination of the latest message: one that does not drain, if it has such. Any
+// RoutedTo notes the latest message's destination with the lowest Meter.Quarters. Any
 // goroutine may call it.
 func (c *Client) RoutedTo(m *Meter) {
 	if c.target.Load() != m || !c.routed.Load() {
@@ -194,11 +193,10 @@ func (c *Client) mayFinishInFlight(s *Space) bool {
 	if !c.advisory || c.warned.Load() {
 		return false
 	}
-	quarters := int64(1)
 	if _, unacked := c.conn.Deliveries(); unacked {
-		quarters = 3
+		return s.hasReserve(inFlightQuarters)
 	}
-	return s.drawn.Load() < Reserve(s.limit.Load())/4*quarters
+	return s.hasReserve(unprovenQuarters)
 }
 
 // Block marks the client as waiting until it may add to s. It fails if the client is closed. Any

@@ -207,11 +207,12 @@ func (o *Owner) review() {
 
 // Status describes one limit and its use.
 type Status struct {
-	Name      string
-	Max, Used int64         // Used is 0 for a rate
-	Reached   bool          // clients wait or are refused
-	Blocked   int           // the connections that wait for space
-	Throttled time.Duration // for which connections have waited for a rate, in total
+	Name       string
+	Max, Used  int64         // Used is 0 for a rate
+	Reached    bool          // clients wait or are refused
+	Blocked    int           // the connections that wait for space
+	LowReserve bool          // consumers that also publish may have to wait too
+	Throttled  time.Duration // for which connections have waited for a rate, in total
 }
 
 // Status lists the owner's spaces and rates in no order.
@@ -235,7 +236,10 @@ func (o *Owner) Status() (list []Status) {
 		blocked[s]++
 	}
 	for _, s := range l.spaces {
-		list = append(list, Status{Name: s.Name(), Max: s.limit.Load(), Used: s.used.Load(), Reached: s.Full(), Blocked: blocked[s]})
+		list = append(list, Status{
+			Name: s.Name(), Max: s.limit.Load(), Used: s.used.Load(), Reached: s.Full(),
+			Blocked: blocked[s], LowReserve: !s.hasReserve(workerQuarters),
+		})
 	}
 	return list
 }

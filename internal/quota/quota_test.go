@@ -146,13 +146,20 @@ func TestWorkerOutlastsAConsumerThatOnlyPublishes(t *testing.T) {
 	if excess := v.sizes["in"] + v.sizes["out"] - backlog; excess > Reserve(limit)+messageSize {
 		t.Errorf("the vhost has grown by %d bytes", excess)
 	}
+	for _, low := range []bool{true, false} {
+		if s := v.Status()[0]; s.LowReserve != low {
+			t.Errorf("%+v", s)
+		}
+		v.configure(map[string]int{MaxBytes: limit + 1}) // renews the reserve
+	}
 }
 
 func TestDestinationTellsAWorkerFromAFlood(t *testing.T) {
-	v := newVHost(t, map[string]int{MaxBytes: 10 << 20}, map[string]int64{"in": 20 << 20, "out": 0})
+	v := newVHost(t, map[string]int{MaxBytes: 10 << 20}, map[string]int64{"in": 20 << 20, "out": 0, "unread": 0, "stream": 0})
 	v.meters["in"].SetConsumers(true, true)
 	v.meters["out"].SetConsumers(true, false)
-	for queue, continues := range map[string]bool{"in": false, "out": true} {
+	v.meters["unread"].SetConsumers(false, false)
+	for queue, continues := range map[string]bool{"in": false, "out": true, "unread": true, "stream": false} {
 		c := v.connect(false)
 		if !v.publish(c, queue) || v.publish(c, queue) != continues {
 			t.Errorf("wrong result for a publisher to %s", queue)

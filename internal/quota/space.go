@@ -15,6 +15,15 @@ const (
 	shortShare = 20
 )
 
+// A client may publish until all clients together have used its number of quarters of the reserve.
+// Clients that are less likely to free space stop first.
+const (
+	unprovenQuarters = 1
+	workerQuarters   = 2
+	inFlightQuarters = 3
+	allQuarters      = 4
+)
+
 // Reserve returns the bytes by which consumers that also publish can exceed a limit. Their acks, which
 // free space, can wait behind their publishes.
 func Reserve(limit int64) int64 { return max(limit/reserveShare, minReserve) }
@@ -55,6 +64,10 @@ func (s *Space) Reason() string {
 // Full reports whether publishers must wait. s may be nil.
 func (s *Space) Full() bool { return s != nil && s.full.Load() }
 
+func (s *Space) hasReserve(quarters int32) bool {
+	return s.drawn.Load() < Reserve(s.limit.Load())/allQuarters*int64(quarters)
+}
+
 // add requires owner.mu, like setLimit and setFull.
 func (s *Space) add(change, drawn int64) {
 	used, limit := s.used.Add(change), s.limit.Load()
@@ -68,6 +81,7 @@ func (s *Space) add(change, drawn int64) {
 
 func (s *Space) setLimit(limit int64) {
 	if s.limit.Swap(limit) != limit || !s.Full() {
+		s.drawn.Store(0)
 		s.setFull(s.used.Load() >= limit)
 	}
 }
@@ -86,13 +100,17 @@ type Meter struct {
 	space *Space // has the longest prefix
 	bytes int64
 
-	consumed, working bool
-	drains            atomic.Bool // its consumers keep it short, so a publish to it takes no space for long
+	working  bool
+	ifShort  int32        // quarters while it is short; 0 for a stream
+	quarters atomic.Int32 // see Quarters
 }
 
 // SetConsumers records whether a queue has consumers and unacknowledged messages. Set must follow.
 func (m *Meter) SetConsumers(consumed, working bool) {
-	m.consumed = consumed
+	m.ifShort = unprovenQuarters
+	if consumed {
+		m.ifShort = workerQuarters
+	}
 	if working == m.working {
 		return
 	}
@@ -118,8 +136,12 @@ func (m *Meter) Draw(bytes int64) { m.space.update(0, bytes) }
 
 func (m *Meter) add(change, drawn int64) {
 	m.bytes += change
-	if drains := m.consumed && m.bytes <= m.space.limit.Load()/shortShare; drains != m.drains.Load() {
-		m.drains.Store(drains)
+	var quarters int32
+	if m.bytes <= m.space.limit.Load()/shortShare {
+		quarters = m.ifShort
+	}
+	if quarters != m.quarters.Load() {
+		m.quarters.Store(quarters)
 	}
 	if change != 0 || m.space.owner.wantsReview.Load() {
 		m.space.update(change, drawn)
@@ -136,8 +158,14 @@ func (s *Space) update(change, drawn int64) {
 	o.scheduleReview()
 }
 
-// Drains reports whether a publish to the object takes no limited space for long.
-func (m *Meter) Drains() bool { return m == nil || m.drains.Load() }
+// Quarters returns how much of the reserve a publisher that does not consume may use for the object. A
+// worker's results go to a short queue, whereas a flood goes to the backlog.
+func (m *Meter) Quarters() int32 {
+	if m == nil {
+		return workerQuarters
+	}
+	return m.quarters.Load()
+}
 
 // Full returns a full space that covers the object, or nil.
 func (m *Meter) Full() *Space { return m.FullWithout(nil) }

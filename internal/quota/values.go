@@ -13,13 +13,13 @@ func ParseValue(name, text string) (int, error) {
 	if CountsBytes(name) {
 		n, err := bytesize.Parse(text)
 		if err != nil {
-			return 0, errors.New("use a size such as 50MB or 10GiB")
+			return 0, errors.New("use a size without a fraction, such as 1500MB or 10GiB")
 		}
 		return int(n), nil
 	}
 	n, err := strconv.ParseUint(text, 10, 31)
 	if err != nil {
-		return 0, errors.New("use a whole number from 0")
+		return 0, errors.New("use a whole number")
 	}
 	return int(n), nil
 }

@@ -145,7 +145,7 @@ func adviseRetention(q *broker.Queue, o *usage.Object, missing int64, fix *advic
 	name := "empty-" + o.Name
 	for _, age := range []time.Duration{24 * time.Hour, time.Hour, time.Minute, time.Second} {
 		if set, lost := previewPolicy(q, name, retentionKey, age.Milliseconds()); lost > 0 && lost >= o.Messages {
-			fix.say(`A size limit may not free enough. If no message of %s is needed, run "%s". This cannot be undone. `+
+			fix.say(`Retention by size may not free enough. If no message of %s is needed, run "%s". This cannot be undone. `+
 				`The policy also removes new messages, so run "%s" as soon as the space is free.`,
 				objectName(o), set, deletePolicy.in(q.VHost(), name))
 			return

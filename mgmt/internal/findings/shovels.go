@@ -51,6 +51,8 @@ func shovelAction(s *api.Shovel) (action string, fixes []any) {
 	case s.State == "terminated":
 		return `Repair the endpoint or correct the definition. The shovel does not retry, so then run "%s".`,
 			[]any{restartShovel.in(s.VHost, s.Name)}
+	case strings.Contains(s.Reason, "has reached its limit"): // the destination can be another broker
+		return "Consume messages in the destination's vhost, or raise its limit. The shovel then continues.", nil
 	}
 	return "Repair the endpoint or correct the definition. The shovel retries automatically.", nil
 }

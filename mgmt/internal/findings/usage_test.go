@@ -131,3 +131,12 @@ func TestLimitsAndBudgetsNameOnlyVisibleOwners(t *testing.T) {
 		}
 	}
 }
+
+func TestAdviceForClientsThatAFullVHostStalls(t *testing.T) {
+	var fix advice
+	describeLimit(quota.Status{Name: quota.MaxBytes, Reached: true, LowReserve: true}, &api.Finding{}, &fix)
+	action, _ := shovelAction(&api.Shovel{Reason: "the destination blocks publishers: vhost 'a' has reached its limit max-bytes"})
+	if !strings.Contains(fix.format, "release those consumers") || !strings.Contains(action, "raise its limit") {
+		t.Errorf("the advice is %q for workers, and %q for a shovel", fix.format, action)
+	}
+}

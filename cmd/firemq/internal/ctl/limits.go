@@ -1,10 +1,12 @@
 package ctl
 
 import (
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/internal/quota"
 )
@@ -37,9 +39,33 @@ func (x *ctl) limitVerbs() []*cobra.Command {
 			return x.changeLimit(quota.User, a[0], a[1:])
 		}),
 		x.verb("clear-vhost-limit LIMIT", "Remove a vhost's limit", func(a []string) error {
+			if err := x.requirePrefixLimit(a[0]); err != nil {
+				return err
+			}
 			return x.changeLimit(quota.VHost, x.vhost, a)
 		}),
 	}
+}
+
+// requirePrefixLimit catches a misspelt prefix, whose removal the API would report as a success.
+func (x *ctl) requirePrefixLimit(limit string) error {
+	if !strings.HasPrefix(limit, quota.PrefixBytes) {
+		return nil
+	}
+	p, err := x.call(ops.GetVHostLimits.At(x.vhost))
+	if err != nil {
+		return err
+	}
+	var list []ops.LimitsOfVHost
+	if err := apiclient.Decode(p, &list); err != nil {
+		return err
+	}
+	for _, limits := range list {
+		if _, set := limits.Value[limit]; set {
+			return nil
+		}
+	}
+	return fmt.Errorf("vhost %s has no limit %s: see firemq ctl list vhost-limits", printable(x.vhost), printable(limit))
 }
 
 // changeLimit sets a limit of a user or vhost if args has a name and a value, and otherwise clears it.
