@@ -1,0 +1,215 @@
+package queue
+
+// head is the message that leaves next, while there is one: those in transit leave as they came, whatever
+// their priorities.
+func (q *Queue) head() *Entry {
+	if q.transit && q.ready.levels != nil {
+		return q.ready.levels.all[q.ready.levels.arrivals.first()].head()
+	}
+	return q.ready.head()
+}
+
+// pop removes the head.
+func (q *Queue) pop() {
+	if q.transit && q.ready.levels != nil {
+		q.ready.take(q.ready.levels.arrivals.first())
+		q.ready.levels.arrivals.pop()
+		return
+	}
+	q.ready.pop()
+}
+
+// waits says whether e may not be handed out because its record is not committed. A position of
+// 0 means that the record is not even appended.
+func waits(e *Entry, committed uint64) bool {
+	if !e.Journaled || e.Msg == nil {
+		return false
+	}
+	pos := e.Msg.Position()
+	return pos == 0 || pos >= committed
+}
+
+// Waiting says whether the next message is only held up by the journal, or a delayed one is:
+// Dispatch is worth another call after the next commit.
+func (q *Queue) Waiting(committed uint64) bool {
+	return q.ready.n > 0 && waits(q.head(), committed) || q.delays != nil && q.delays.hasFresh()
+}
+
+// dispatchBytes ends a Dispatch once it has delivered this many body bytes. Receivers see their
+// buffers fill only between calls, so this bounds the memory of a batch of large messages.
+const dispatchBytes = 1 << 20
+
+// Dispatch hands ready messages to consumers: the next message to the next consumer of the
+// highest priority that has room. Heads that have expired, and those over a limit that nobody
+// took, go to out.Dead. At most limit messages leave the queue; more says that this limit ended
+// the call and another one would find work. It stops at a message that waits for the journal.
+//
+// Before that, delayed messages that are due become ready: 1,024 at most, then there is more.
+func (q *Queue) Dispatch(now int64, committed uint64, limit int, out *Effects) (more bool) {
+	if q.delays != nil {
+		more = q.delays.settle(committed, sweep)
+		more = q.ripen(now, sweep, out) == sweep || more
+	}
+	return q.dispatch(now, committed, limit, out) || more
+}
+
+func (q *Queue) dispatch(now int64, committed uint64, limit int, out *Effects) (more bool) {
+	left, bytes := limit, 0
+	plain := q.ready.levels == nil
+	if plain {
+		q.ready.plain.fifo.warm(0, warmAhead)
+	} else if q.transit && !q.paused { // a long requeue pauses the queue, which then sorts only once
+		q.ready.levels.arrivals.update()
+	}
+	for q.ready.n > 0 {
+		var e *Entry
+		if plain {
+			q.ready.plain.fifo.warm(warmAhead, 1)
+			e = q.ready.plain.head()
+		} else {
+			e = q.head()
+		}
+		if q.expired(e, now) && !q.transit && left > 0 {
+			q.die(Expired, out)
+			left--
+			continue
+		}
+		c := q.consumers.pick()
+		if c == nil {
+			// What was in transit came one by one: a limit let one go, then what had expired behind it.
+			if q.transit && q.ready.levels != nil && q.ready.n <= left && q.over() {
+				left -= q.replay(now, out)
+			}
+			batch := 1
+			if q.cfg.Quorum && !q.transit {
+				batch = left // as in RabbitMQ, the whole excess goes before the next head expires
+			}
+			q.transit, q.grace = false, 0
+			for left -= q.expire(now, left, out); left > 0 && q.trimsNow(); left -= q.expire(now, left, out) {
+				left -= q.trim(min(batch, left), out)
+			}
+			more = left == 0 && (q.due(now) || q.trimsNow())
+			break
+		}
+		if left == 0 || bytes >= dispatchBytes {
+			more = true
+			break
+		}
+		if waits(e, committed) || q.paused {
+			break
+		}
+		if !c.Receiver.Reserve() {
+			q.consumers.park(c)
+			continue
+		}
+		m := e.Msg
+		if m == nil && out.Loader != nil {
+			m = out.Loader.Load(c, e)
+			if m == nil {
+				break
+			}
+		}
+		out.Deliver = append(out.Deliver, Delivery{Consumer: c, Entry: *e})
+		out.Deliver[len(out.Deliver)-1].Entry.Msg = m
+		bytes += int(e.Size)
+		if !c.NoAck {
+			c.inflight++
+			q.unacked++
+			q.unackedBytes += int64(e.Size)
+			q.debug.take(c, e.Seq)
+		}
+		if plain {
+			q.ready.pop()
+		} else {
+			q.pop()
+		}
+		q.consumers.took(c)
+		left--
+	}
+	if q.ready.n == 0 {
+		q.grace = 0
+	}
+	if q.stranded && q.ready.n == 0 {
+		q.stranded = false
+		q.consumers.passOver()
+	}
+	q.checkNow()
+	return more
+}
+
+// Get takes the next message for a basic.get, which no prefetch limits and single active
+// consumer does not forbid. It counts as unacked without a consumer: settle it with Ack or
+// Requeue and a nil consumer, at once for a no-ack get. Heads that have expired go to out.Dead, 1,024 at most.
+// ok is false when the queue is empty, or as good as that: more than those have expired, and Expire, for which NextExpiry
+// calls, comes first.
+//
+// A message that waits for the journal is handed out too, even before its record is appended: a client that
+// publishes and then gets must find its message, and what is confirmed may lie behind one that is not.
+func (q *Queue) Get(now int64, out *Effects) (e Entry, ok bool) {
+	if !q.prepareHead(now, out) {
+		return Entry{}, false
+	}
+	return q.takeHead(out)
+}
+
+// GetCommitted is Get, except that it leaves a head whose record is not committed and reports that.
+func (q *Queue) GetCommitted(now int64, committed uint64, out *Effects) (e Entry, ok, uncommitted bool) {
+	if ok = q.prepareHead(now, out); !ok || waits(q.head(), committed) {
+		return Entry{}, false, ok
+	}
+	e, ok = q.takeHead(out)
+	return e, ok, false
+}
+
+// prepareHead applies delays and expiry, and reports whether a message is ready.
+func (q *Queue) prepareHead(now int64, out *Effects) bool {
+	if q.delays != nil {
+		q.ripen(now, sweep, out)
+	}
+	expiring := q.expire(now, sweep, out) == sweep && q.ready.n > 0 && q.head().expired(now)
+	q.checkNow()
+	return !expiring && q.ready.n > 0
+}
+
+func (q *Queue) takeHead(out *Effects) (Entry, bool) {
+	e := *q.head()
+	if e.Msg == nil && out.Loader != nil {
+		e.Msg = out.Loader.Load(nil, q.head())
+		if e.Msg == nil {
+			return Entry{}, false
+		}
+	}
+	q.pop()
+	q.Keep(&e)
+	return e, true
+}
+
+// Keep counts a delivery to a NoAck consumer as unacked after all, because it could not be sent: settle it
+// as after a Get, with a nil consumer.
+func (q *Queue) Keep(e *Entry) {
+	q.unacked++
+	q.unackedBytes += int64(e.Size)
+	q.debug.take(nil, e.Seq)
+	q.checkNow()
+}
+
+// Ack settles an unacked entry: for an ack, and for a reject that does not requeue. c is the
+// consumer it was delivered to, removed or not, or nil for a Get. The owner journals the
+// settlement, dead-letters what was rejected and releases the message.
+func (q *Queue) Ack(c *Consumer, e *Entry) {
+	q.settle(c, e)
+	q.checkNow()
+}
+
+func (q *Queue) settle(c *Consumer, e *Entry) {
+	q.debug.give(c, e.Seq)
+	q.unacked--
+	q.unackedBytes -= int64(e.Size)
+	if c != nil {
+		c.inflight--
+		q.consumers.freed(c)
+		if q.cfg.SingleActive {
+			q.consumers.preempt()
+		}
+	}
+}

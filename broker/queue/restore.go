@@ -1,0 +1,71 @@
+package queue
+
+// NextSeq is the sequence number of the next publish.
+func (q *Queue) NextSeq() uint64 { return q.nextSeq }
+
+// SetNextSeq continues the numbering after a recovery. It never goes back.
+func (q *Queue) SetNextSeq(n uint64) { q.nextSeq = max(q.nextSeq, n) }
+
+// Restore puts a recovered message into the queue; calls come in ascending Seq, before the first
+// Publish, and Restored after the last one. Limits are not applied: the first Expire does that, which
+// also makes ready what is due.
+func (q *Queue) Restore(e Entry) {
+	if q.ready.levels == nil {
+		e.Priority = 0
+	} else {
+		e.Priority = min(e.Priority, uint8(len(q.ready.levels.all)-1))
+	}
+	q.nextSeq = max(q.nextSeq, e.Seq+1)
+	q.retried = q.retried || e.Retried
+	if e.Death == 0 && q.cfg.Quorum && q.cfg.DeliveryLimit != None && int64(e.Deliveries) > q.cfg.DeliveryLimit {
+		e.Death = uint8(DeliveryLimit) + 1 // a crash was its last requeue
+	}
+	if e.Death != 0 {
+		q.retain(&e)
+		return
+	}
+	if e.Due != 0 {
+		part := published
+		if e.Retried {
+			part = retries
+		}
+		q.delay()[part].restore(&e)
+		return
+	}
+	q.transit = false
+	q.ready.restore(&e)
+	q.noteExpiry(&e)
+	q.checkNow()
+}
+
+// Restored ends a recovery.
+func (q *Queue) Restored() {
+	for d := range q.delays.parts {
+		d.restored()
+	}
+	q.checkNow()
+}
+
+// BlockEntries is the number of entries in a block for RestoreBlock.
+const BlockEntries = chunkEntries
+
+// RestoreBlock is Restore for a block of BlockEntries entries at once, in the time of one: all of
+// them redelivered and none delayed, first and last the Seq of both ends, bytes their size together. The queue keeps
+// the block, has no priorities and is not empty, and an entry is restored after it. It reports false,
+// having done nothing, when the queue cannot take it.
+func (q *Queue) RestoreBlock(block []byte, first, last uint64, bytes int64) bool {
+	return q.RestorePacked(block, first, last, bytes, true)
+}
+
+// RestorePacked is RestoreBlock with a choice: unless redelivered is set, each entry keeps the flag
+// stored in the block. It also accepts a quorum queue whose messages all have normal priority.
+func (q *Queue) RestorePacked(block []byte, first, last uint64, bytes int64, redelivered bool) bool {
+	if q.cfg.MaxPriority != None || q.ready.n == 0 || q.ready.levels != nil && q.ready.levels.used[0]&(1<<q.ready.levels.normal()) == 0 {
+		return false
+	}
+	q.ready.restoreBlock(block, first, bytes, redelivered)
+	q.soonest = 1
+	q.nextSeq = max(q.nextSeq, last+1)
+	q.transit = false
+	return true
+}

@@ -1,0 +1,94 @@
+package queue
+
+// arrives says whether a message that becomes ready now is in transit.
+func (q *Queue) arrives() bool {
+	return q.consumers.takers > 0 && (q.ready.n == 0 || q.transit)
+}
+
+// strands lets e go if it no longer has time and, arriving while others are in transit, finds no consumer with room
+// beside them and nothing to wait behind: it would be the head of an empty queue, and die there at once.
+func (q *Queue) strands(e *Entry, now int64, out *Effects) bool {
+	n := uint64(q.ready.n)
+	if !q.expired(e, now) || q.consumers.haveRoom(n+1) || !q.consumers.haveRoom(n) {
+		return false
+	}
+	reason, _ := q.doom(e, now)
+	out.Dead = append(out.Dead, Dead{Entry: *e, Reason: reason})
+	if q.stranded = n > 0; !q.stranded {
+		q.consumers.passOver()
+	}
+	return true
+}
+
+// fleets removes e, which is not in transit, if it has expired on arrival and need not wait for the
+// head of the queue. See Config.Fleeting and Config.ExpireAnywhere.
+func (q *Queue) fleets(e *Entry, now int64, out *Effects) bool {
+	skipsQueue := q.cfg.Fleeting || q.cfg.ExpireAnywhere && q.ready.n > 0
+	if !skipsQueue || !q.expired(e, now) {
+		return false
+	}
+	q.offer()
+	out.Dead = append(out.Dead, Dead{Entry: *e, Reason: Expired})
+	return true
+}
+
+// offer passes the consumers over if none has room: each loses its turn to a message that comes, even to one that
+// dies at once.
+func (q *Queue) offer() {
+	if q.consumers.turns > 0 && q.consumers.takers == 0 {
+		q.consumers.passOver()
+	}
+}
+
+// doom says whether e dies in an otherwise empty queue when no consumer takes it, and of what.
+func (q *Queue) doom(e *Entry, now int64) (Reason, bool) {
+	if q.cfg.Overflow == DropHead && (q.cfg.MaxLength == 0 || q.cfg.MaxBytes >= 0 && int64(e.Size) > q.cfg.MaxBytes) {
+		return MaxLen, true
+	}
+	return Expired, q.expired(e, now)
+}
+
+// replay makes what is in transit enter the queue one by one, as it came: which of several priorities a limit lets go
+// depends on what was there at the time. It says how many died.
+func (q *Queue) replay(now int64, out *Effects) (dead int) {
+	all := make([]Entry, 0, q.ready.n)
+	turn := q.ready.levels.turn
+	for q.ready.n > 0 {
+		all = append(all, *q.head())
+		q.pop()
+	}
+	q.transit, q.ready.levels.turn = false, turn
+	for i := range all {
+		q.ready.requeue(&all[i])
+		q.noteExpiry(&all[i])
+		q.fit(all[i].Size, now, out)
+	}
+	return len(all) - q.ready.n
+}
+
+// arrive notes that a message is in transit from now on. It is about to be ready.
+func (q *Queue) arrive(e *Entry) {
+	if q.cfg.MaxBytes >= 0 {
+		q.noteBeyond(e)
+	}
+	if q.ready.levels == nil {
+		return
+	}
+	if q.ready.n == 0 {
+		q.ready.levels.arrivals.reset()
+	}
+	q.ready.levels.arrivals.push(uint8(q.ready.levels.of(e)))
+}
+
+func (q *Queue) noteBeyond(e *Entry) {
+	if q.cfg.Overflow == DropHead {
+		return
+	}
+	if q.ready.n == 0 {
+		q.beyond.n, q.beyond.bytes = 0, 0
+	}
+	if !q.consumers.haveRoom(uint64(q.ready.n) + 1) {
+		q.beyond.n++
+		q.beyond.bytes += int64(e.Size)
+	}
+}
