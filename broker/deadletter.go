@@ -141,6 +141,9 @@ func (t *turn) finishDeadLetter(d *deadItem, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.countLimbo(e, -1)
+	if keepsSlot(&d.Dead) {
+		t.releaseGroupLater(q, e)
+	}
 	var purged *trash.Label
 	if e.Death != 0 {
 		purged = q.retryPurged

@@ -24,7 +24,9 @@ type verdict uint8
 const (
 	taken verdict = iota
 	full
-	early // a repetition of a message whose record another connection is about to append
+	early   // a repetition of a message whose record another connection is about to append
+	longKey // see admitToGroup
+	manyGroups
 )
 
 // keysOf gives the keys of a run by what by names.

@@ -42,6 +42,13 @@ func keyEffects() []keyEffect {
 	}
 	retries := func(n *testNode) string { return fmt.Sprint(n.retryDelays("q", n.rejectHead)) }
 	offloading := func(n *testNode) string { return fmt.Sprint(n.stream("q").Stream().Settings().Offloading(nil)) }
+	afterPause := func(n *testNode) string {
+		n.put("q", "a b c")
+		n.elapse(60_000)
+		n.consume(ConsumeArgs{Queue: "q"})
+		n.commit()
+		return fmt.Sprint(len(n.sink.bodies()))
+	}
 	dedup := needs(enabled("x-message-deduplication"))
 	return []keyEffect{
 		{number("message-ttl", 10), nil, contents, ""},
@@ -101,6 +108,11 @@ func keyEffects() []keyEffect {
 			n.elapse(20)
 			return fmt.Sprint(n.late())
 		}, "1 10"},
+		{number("delivery-rate", 1), nil, afterPause, "1"},
+		{number("delivery-burst", 2), needs(number("x-delivery-rate", 1)), afterPause, "2"},
+		{number("max-unacked", 2), nil, afterPause, "2"},
+		{word("group-by", "routing-key"), nil, afterPause, "1"},
+		{number("group-concurrency", 2), needs(word("x-group-by", "routing-key")), afterPause, "2"},
 		{enabled("message-deduplication"), nil, duplicates, "a b"},
 		{number("cache-size", 1), dedup, duplicates, "a b a"},
 		{number("cache-ttl", 15), dedup, duplicates, "a b a"},

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"iter"
+	"sync/atomic"
 
 	"github.com/firemq/firemq/broker/internal/readahead"
 	"github.com/firemq/firemq/broker/message"
@@ -11,9 +12,9 @@ import (
 // No event loop and no holder of a queue's lock waits for a disk read. A paged message that is not
 // in the page cache stays where it is, and the operation is repeated when the message has been read.
 
-// ErrReadWait reports that a request had no effect because its message is being read from disk. The
-// session repeats the request when the connection has no kept answers. Callers that are not on an
-// event loop never get this error, because they block.
+// ErrReadWait reports that a request had no effect because its message is being read from disk, or
+// because the data format is being raised. The session repeats the request when the connection has no
+// kept answers. Callers that are not on an event loop never get this error, because they block.
 var ErrReadWait = &Error{Kind: ResourceError, Text: "the request waits for a disk read"}
 
 // queueReads is allocated at a queue's first read, and guarded by Queue.mu.
@@ -114,6 +115,8 @@ type connReads struct {
 	window  *readahead.Window
 	done    chan struct{} // of the last fetch, for a caller that can block
 	awaited uint64        // the position whose read a postponed Get awaits, or 0
+
+	formatError atomic.Pointer[Error] // for a postponed declaration; see enableFormatFor
 }
 
 // takeAwaited returns and clears awaited. r may be nil.

@@ -134,10 +134,16 @@ func (q *Queue) reconfigure(t *turn, e *effective) {
 	if q.IsStream() {
 		q.configureStream(q.arguments(), q.ownSettings())
 	}
+	relimited := old.Limits != e.Limits && !q.deleted
+	if relimited {
+		q.sm.SetLimits(e.Limits, q.b.startedAt)
+	}
 	if changed {
 		q.used.Store(t.mono) // its lease begins anew, as in RabbitMQ
 		q.sm.Reconfigure(e.Config, t.now, &t.fx)
 		q.apply(t)
+	}
+	if changed || relimited {
 		q.dispatch(t)
 	}
 	q.mu.Unlock()

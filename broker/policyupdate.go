@@ -80,9 +80,13 @@ func (u *PolicyUpdate) Run(r *Review) *Error {
 }
 
 // Commit stores the changes, which then govern new objects. Apply must follow, also after an error.
-// Errors: NotFound (a vhost), PreconditionFailed (a cluster node cannot store the keys of tiered storage).
+// Errors: NotFound (a vhost), PreconditionFailed (a cluster node cannot store the keys of tiered storage
+// or of work queues).
 func (u *PolicyUpdate) Commit() (e *Error) {
 	if e := u.enableOffloading(); e != nil {
+		return e
+	}
+	if e := u.enableDeliveryLimits(); e != nil {
 		return e
 	}
 	for _, vhost := range slices.Sorted(maps.Keys(u.changes)) {

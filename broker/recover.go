@@ -24,7 +24,7 @@ type recovery struct {
 	replay *store.Replay
 	queues map[uint64]*recovered
 	identities
-	turn turn // scratch for Key
+	turn turn // scratch for Key and Group
 
 	streamDamage []journal.Damage
 }
@@ -289,7 +289,9 @@ func (r *recovery) bind(x route.Binding) error {
 }
 
 func (r *recovery) track(q *Queue) {
-	r.queues[q.id] = &recovered{q, r.replay.Track(q.id, &q.sm, q.own.Config.Quorum, q.settings.Load().Dedup)}
+	backlog := r.replay.Track(q.id, &q.sm, q.own.Config.Quorum, q.settings.Load().Dedup)
+	backlog.GroupBy = q.own.GroupBy
+	r.queues[q.id] = &recovered{q, backlog}
 }
 
 // forget frees the messages of a deleted queue.
@@ -303,6 +305,12 @@ func (r *recovery) forget(q *Queue) {
 // Key implements store.Catalog.
 func (r *recovery) Key(a *message.Attributes, props []byte, by string) (dedup.Key, int64) {
 	return r.b.keyOf(&r.turn, a, props, by), r.b.opt.Now()
+}
+
+// Group implements store.Catalog.
+func (r *recovery) Group(a message.Attributes, routingKey, props []byte, by string) uint64 {
+	r.turn.b = r.b
+	return r.turn.groupOf(by, &a, routingKey, props).group
 }
 
 // install fills a queue with its recovered messages and sets its timers.

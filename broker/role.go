@@ -19,6 +19,7 @@ const (
 func (b *Broker) makeQueue(d *QueueDef, own *policy.Settings) *Queue {
 	q := &Queue{b: b, vhost: d.VHost, name: d.Name, id: d.ID, autoDelete: d.AutoDelete, args: d.Args, declaredBy: d.User, own: own}
 	q.paused.Store(d.Paused)
+	q.grouped = own != nil && own.Config.Grouped
 	return q
 }
 

@@ -28,6 +28,7 @@ const (
 	queueVacancy
 	holderCheck
 	takeoverDue
+	tokenDue
 	exchangeVacancy // has no queue
 	timerKinds
 )
@@ -119,6 +120,8 @@ func (t *queueTimers) fire() {
 			it.q.checkHolder(turn)
 		case takeoverDue:
 			it.q.locked(turn, (*Queue).endReleaseWait)
+		case tokenDue:
+			it.q.locked(turn, (*Queue).dispatch)
 		case exchangeVacancy:
 			t.b.endExchangeVacancies(turn.mono)
 		}

@@ -400,6 +400,9 @@ func (t *topology) newStoredQueue(d *QueueDef) (*Queue, error) {
 	if err != nil {
 		return nil, err
 	}
+	if settings.Config.Grouped && !d.Grouped {
+		settings = settings.WithoutGroups()
+	}
 	q := t.b.makeQueue(d, settings)
 	q.durable, q.declared = true, true
 	return q, nil
@@ -441,6 +444,7 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 	cfg := s.Config
 	cfg.NoExpiry = b.ExpiryDisabled()
 	q.sm.Init(cfg)
+	q.sm.SetLimits(s.Limits, b.startedAt)
 	q.sm.Halt(q.Paused())
 	if s.Type == policy.Stream {
 		q.initStream()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/firemq/firemq/broker/internal/browse"
 	"github.com/firemq/firemq/broker/internal/forecast"
 	"github.com/firemq/firemq/broker/internal/inventory"
 	"github.com/firemq/firemq/broker/message"
@@ -148,6 +149,7 @@ func (x *transfer) preview(m *Browsed, pick *picked) {
 // previewed counts a message that the destinations accept.
 func (x *transfer) previewed(m *Browsed, to []*forecast.Queue) {
 	x.result.Done++
+	x.selected[browse.StateOf(m)]++
 	expires := m.Expiry != 0 && (m.Msg == nil || m.Msg.Expiration >= 0)
 	for _, p := range to {
 		p.Inspect(forecastSource{x.from}, m.Msg, expires)
@@ -157,15 +159,25 @@ func (x *transfer) previewed(m *Browsed, to []*forecast.Queue) {
 // endPreview reports the forecast.
 func (x *transfer) endPreview(r *Review) *Error {
 	source := x.forecast.Of(forecastSource{x.from})
+	if x.Held {
+		x.selected = Inventory{inventory.Held: x.result.Done}
+	}
 	if x.Deed == Delete {
-		source.Lost[inventory.Ready] = x.result.Done
+		source.Lost.Add(x.selected)
 	} else if x.Deed != Copy {
 		source.Note("It passes on %s.", inventory.Messages(x.result.Done))
 	}
 	others := x.from.Contents().Messages
-	others[inventory.Ready] = 0
+	switch x.From.Stage {
+	case StageDelayed:
+		others[inventory.Delayed], others[inventory.Retrying], others[inventory.Held] = 0, 0, 0
+	case StageRetrying:
+		others[inventory.Retrying] = 0
+	default:
+		others[inventory.Ready] = 0
+	}
 	if others.Total() > 0 {
-		source.Note("The action skips its messages that are not ready (%s).", others)
+		source.Note("The action skips its messages that are not %s (%s).", x.From.Stage, others)
 	}
 	x.c.b.newOutlook(x.forecast, x.from.vhost, new(routeChange)).addTo(r)
 	r.addForecast(x.forecast)

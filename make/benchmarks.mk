@@ -68,6 +68,12 @@ bench-trash: test-binary .cache/bin/firemq-$(PREVIOUS)
 bench-limits: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test -C test ./quota -run='^$$' -bench=. -benchtime=8x -timeout=30m
 
+## Benchmark: Message groups and delivery rates
+bench-work-queues: oracle-next-deps test-binary
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./workqueue -run='^$$' -bench='Key|Backlog' -benchtime=3x -timeout=30m
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./workqueue -run='^$$' -bench=DeliveryRate -benchtime=1x
+	go test ./broker/queue -run='^$$' -bench=MillionGroups -benchtime=1x
+
 ## Benchmark: Thousands of clients that connect at once, and the pause at a change of the leader
 bench-storm: oracle-next-deps test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test -C test ./cluster -run='^$$' -bench=StormTLS -benchtime=1x -timeout=30m

@@ -73,7 +73,7 @@ func (r *request) browse(in *ops.BrowseQuery, stream bool) (*broker.Browse, *get
 	if in.State != nil && *in.State != "" {
 		var ok bool
 		if stage, ok = broker.ParseStage(*in.State); !ok {
-			return nil, nil, badRequest("state must be ready, unacked, delayed or retained, or stored for a stream")
+			return nil, nil, badRequest("state must be ready, unacked, delayed, retrying or retained, or stored for a stream")
 		}
 	}
 	if stream && stage == broker.StageReady { // as in messages_ready
@@ -127,7 +127,7 @@ func (g *getter) browsed(c *broker.Conn, m *broker.Browsed, now int64) (api.Brow
 		v.Age = &age
 	}
 	v.ExpiresAt, v.DueAt = m.Expiry, m.Due
-	if m.Stage != broker.StageDelayed {
+	if !m.Stage.Scheduled() {
 		v.DueAt = 0
 	}
 	if m.Stage == broker.StageStored {

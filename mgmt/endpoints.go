@@ -66,6 +66,9 @@ func operations() []operation {
 		bind(&ops.ListBindingsTo, listBindingsTo),
 		bind(&ops.PurgeExchange, purgeHeld),
 		bindInput(&ops.BrowseExchange, browseHeld),
+		bindInput(&ops.CopyHeld, transferTo(broker.Copy)),
+		bindInput(&ops.MoveHeld, transferTo(broker.Move)),
+		bindInput(&ops.DeleteHeld, deleteMessages),
 		bindInput(&ops.Publish, publish),
 
 		bindInput(&ops.ListQueues, listQueues),
@@ -77,6 +80,7 @@ func operations() []operation {
 		bind(&ops.ListQueueBindings, listQueueBindings),
 		bind(&ops.PurgeQueue, purgeQueue),
 		bindInput(&ops.BrowseQueue, browseMessages),
+		bindInput(&ops.ListBlockedGroups, listBlockedGroups),
 		bindInput(&ops.GroupDeadLetters, groupDeadLetters),
 		bindInput(&ops.CopyMessages, transferTo(broker.Copy)),
 		bindInput(&ops.MoveMessages, transferTo(broker.Move)),

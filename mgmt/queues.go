@@ -147,6 +147,7 @@ func (r *request) queue(w *stats.View, q *broker.Queue, need jsonview.Parts) api
 		if v.Retry.Enabled() || v.Type == policy.Quorum {
 			shown.DelayedRetry = v.Retry.String()
 		}
+		showWorkQueue(&shown, &v)
 		showTypeFields(&shown, &v)
 	}
 	if need&jsonview.PartHead != 0 {

@@ -54,7 +54,7 @@ func deleteMessages(r *request, input input[ops.MessageSelection]) error {
 
 // decodeTransfer makes the checks that precede those of the fields.
 func decodeTransfer[In any](r *request, input input[In]) (*In, error) {
-	if _, err := r.queueOf(); err != nil {
+	if _, _, err := r.sourceOfTransfer(); err != nil {
 		return nil, err
 	}
 	if _, err := input.object(); err != nil {
@@ -66,11 +66,35 @@ func decodeTransfer[In any](r *request, input input[In]) (*In, error) {
 	return input.decode()
 }
 
+// sourceOfTransfer returns the queue or the exchange in the path.
+func (r *request) sourceOfTransfer() (name string, held bool, _ error) {
+	if r.vars["exchange"] == "" {
+		_, err := r.queueOf()
+		return r.vars["queue"], false, err
+	}
+	x, err := r.exchangeOf()
+	if err != nil {
+		return "", true, err
+	}
+	return x.Name, true, nil
+}
+
 // transfer executes a on the selected messages.
 func (r *request) transfer(a *broker.Transfer, in *ops.MessageSelection, allowDrops *bool) error {
+	name, held, err := r.sourceOfTransfer()
+	if err != nil {
+		return err
+	}
+	if held && cmp.Or(in.State, "delayed") != "delayed" {
+		return badRequest("an exchange holds only delayed messages; omit the state")
+	}
+	if held {
+		in.State = "delayed"
+	}
 	if err := r.prepareTransfer(a, in, allowDrops); err != nil {
 		return err
 	}
+	a.Queue, a.Held = name, held
 	return r.act(func(c *broker.Conn) error {
 		done, e := c.Transfer(a)
 		return r.transferred(&done, nil, e, ops.DestinationNotFound)
@@ -82,9 +106,11 @@ func (r *request) prepareTransfer(a *broker.Transfer, in *ops.MessageSelection, 
 	if in.Limit < 1 || in.Limit > maxTransfer && !r.isPreview() {
 		return badRequestf("limit must be a number from 1 to %d", maxTransfer)
 	}
-	a.Browse = broker.Browse{
-		Queue: r.vars["queue"], From: broker.Before(broker.StageReady), Limit: in.Limit, Scan: maxScan, Time: transferTime,
+	stage, known := broker.ParseStage(cmp.Or(in.State, "ready"))
+	if !known || stage != broker.StageReady && !stage.Scheduled() {
+		return badRequest("state must be ready, delayed or retrying")
 	}
+	a.Browse = broker.Browse{From: broker.Before(stage), Limit: in.Limit, Scan: maxScan, Time: transferTime}
 	if r.isPreview() {
 		a.Scan = 0
 		a.Time = previewTime
@@ -135,9 +161,13 @@ func readSelection(in *ops.MessageSelection, a *broker.Transfer) (err error) {
 		}
 	}
 	if in.Sequences.Present {
-		a.Sequences, a.From, err = sequencesOf(in.Sequences.Value)
+		var first broker.Cursor
+		a.Sequences, first, err = sequencesOf(in.Sequences.Value)
 		if err != nil {
 			return err
+		}
+		if a.From.Stage == broker.StageReady { // the others are in order of their due times
+			a.From = first
 		}
 		a.Scan = 0 // the others are passed over without a look
 	}
@@ -146,8 +176,8 @@ func readSelection(in *ops.MessageSelection, a *broker.Transfer) (err error) {
 	}
 	if in.Cursor != "" {
 		c, err := broker.ParseCursor(in.Cursor)
-		if err != nil || c.Stage != broker.StageReady {
-			return badRequest("the cursor does not refer to ready messages")
+		if err != nil || c.Stage != a.From.Stage {
+			return badRequestf("the cursor does not refer to %s messages", a.From.Stage)
 		}
 		a.From = c
 	}

@@ -120,6 +120,8 @@ func restoreTrash(r *request, input input[ops.TrashRestore]) error {
 		return errNoTrashSource
 	case in.Filter != nil && (in.Filter.OlderThan.Present || in.Filter.NewerThan.Present):
 		return errNoTrashAge
+	case in.State != "":
+		return badRequest("messages in the trash have no state; omit it")
 	case in.To != nil && *in.To == "":
 		return badRequest("to is empty: name a queue, or omit it to restore to the source")
 	case r.review.MaxLost != nil:

@@ -83,7 +83,7 @@ func (r *request) offerUndo(before trashMark) {
 	case id != 0:
 		u.Steps = []api.UndoStep{inPath}
 		r.addPredictedSteps(u, before, func(e broker.Effect) bool { return !e.Deleted && e.Name != inPath.Source })
-	case r.op.ID == ops.DeleteMessages.ID:
+	case r.op.ID == ops.DeleteMessages.ID, r.op.ID == ops.DeleteHeld.ID:
 		inPath.Reason = "purged"
 		inPath.Since, inPath.Until = secondOf(before.at), secondOf(time.Now())
 		u.Steps = []api.UndoStep{inPath}

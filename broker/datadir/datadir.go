@@ -184,6 +184,9 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 			log.Error("cannot raise the data format; an earlier release would ignore the limits of vhosts and users", "error", err)
 		}
 	}
+	if err := b.EnableStoredGroups(); err != nil {
+		log.Error("cannot raise the data format; an earlier release could not read the message groups", "error", err)
+	}
 	if marker.Format >= dataformat.Catalog && src.noCatalog && !src.absent {
 		src.notices = append(src.notices, catalogFile+" is missing; "+definitionsFile+" is used instead")
 	}
@@ -208,6 +211,7 @@ func (d *Dir) configure(o *broker.Options, src *source, marker dataformat.Marker
 	d.marker = marker
 	o.EnableACLs = d.enableACLs
 	o.EnableQuotas = d.enableQuotas
+	o.EnableWorkQueues = d.enableWorkQueues
 	// A later format needs no call from the broker: Open and backups raise it, and the cluster version
 	// keeps older releases out in between.
 	if marker.Format < dataformat.StreamRecords {

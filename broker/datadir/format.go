@@ -61,6 +61,13 @@ func (d *Dir) enableACLs() error { return d.enableFormat(dataformat.ACLs) }
 
 func (d *Dir) enableQuotas() error { return d.enableFormat(dataformat.Quotas) }
 
+func (d *Dir) enableWorkQueues(groups bool) error {
+	if groups {
+		return d.enableFormat(dataformat.WorkQueues)
+	}
+	return d.requestFormat(dataformat.WorkQueues)
+}
+
 func (d *Dir) enableFormat(format int) error {
 	if err := d.requestFormat(format); err != nil {
 		return err

@@ -192,6 +192,6 @@ func (r *Report) adopt(q broker.UnknownQueue, name QueueName) error {
 			return nil
 		}
 	}
-	s.Queues = append(s.Queues, broker.QueueDef{VHost: name.VHost, Name: name.Name, ID: q.ID, Args: q.Args})
+	s.Queues = append(s.Queues, broker.QueueDef{VHost: name.VHost, Name: name.Name, ID: q.ID, Args: q.Args, Grouped: true})
 	return nil
 }

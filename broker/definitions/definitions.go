@@ -104,7 +104,8 @@ type queueID struct {
 	ID    uint64 `json:"id"`
 	User  string `json:"user,omitempty"`
 
-	Paused bool `json:"paused,omitempty"`
+	Paused  bool `json:"paused,omitempty"`
+	Grouped bool `json:"grouped,omitempty"`
 }
 
 // Encode writes s to w, an object at a time: there may be many, and what they are encoded with takes memory.
@@ -155,7 +156,7 @@ func Encode(w io.Writer, s *broker.Snapshot) error {
 	d.value("next_queue_id", s.NextQueueID)
 	o := own{Directory: s.Directory, Position: s.Position, NextQueueID: s.NextQueueID, Queues: make([]queueID, len(s.Queues))}
 	for i, q := range s.Queues {
-		o.Queues[i] = queueID{q.VHost, q.Name, q.ID, q.User, q.Paused}
+		o.Queues[i] = queueID{q.VHost, q.Name, q.ID, q.User, q.Paused, q.Grouped}
 	}
 	listOf(d, "queues", o.Queues, as)
 	if o.Directory != "" {

@@ -41,7 +41,9 @@ func (f *file) queues(s *broker.Snapshot, o *own) error {
 		if list := indexes[key]; len(list) > 0 {
 			i, indexes[key] = list[0], list[1:]
 			d.ID, d.User, matched[i] = o.Queues[i].ID, o.Queues[i].User, true
-			d.Paused = o.Queues[i].Paused
+			d.Paused, d.Grouped = o.Queues[i].Paused, o.Queues[i].Grouped
+		} else {
+			_, d.Grouped = q.Arguments["x-group-by"]
 		}
 		var err error
 		if d.Args, err = typed.resolve(q.Arguments, i); err != nil {
@@ -51,7 +53,7 @@ func (f *file) queues(s *broker.Snapshot, o *own) error {
 	}
 	for i, q := range o.Queues {
 		if !matched[i] {
-			d := broker.QueueDef{VHost: q.VHost, Name: q.Name, ID: q.ID}
+			d := broker.QueueDef{VHost: q.VHost, Name: q.Name, ID: q.ID, Grouped: q.Grouped}
 			if len(o.QueueArgs) == len(o.Queues) {
 				d.Args = typed.at(i)
 			}

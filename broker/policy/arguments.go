@@ -80,6 +80,10 @@ type Settings struct {
 	// Dedup is what the queue remembers to know repetitions.
 	Dedup dedup.Config
 
+	// Limits throttle the deliveries. GroupBy is the value of x-group-by, or "" without message groups.
+	Limits  queue.Limits
+	GroupBy string
+
 	// NoTrash makes removals permanent. KeepAcknowledged is how long the trash keeps acknowledged
 	// messages, in ms.
 	NoTrash          bool
@@ -207,6 +211,7 @@ func (s *Settings) apply(args table.Table) {
 		s.ownOverflow = true
 	}
 	s.Retry = s.Retry.with(args, "x-")
+	s.applyWorkQueue(args)
 	s.dedup = readDedup(func(key string) (table.Value, bool) { return args.Get("x-" + key) })
 	s.Dedup = s.dedup.config()
 	s.DeadLetterExchange = text("x-dead-letter-exchange")

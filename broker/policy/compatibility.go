@@ -119,8 +119,8 @@ func (c Compatibility) CheckNew(t Type, args table.Table, resource string) *Inva
 	if c.Series != RabbitMQ42 && i >= 0 && !retries {
 		return invalid("invalid arg '%s' for %s of queue type %s", args[i].Name, resource, t.module())
 	}
-	if t == Stream {
-		return nil
+	if bad := checkWorkQueue(t, args, resource); bad != nil || t == Stream {
+		return bad
 	}
 	_, bad := checkNewArguments(t, args, resource)
 	return bad

@@ -39,7 +39,7 @@ func (p *Policy) Ignored() (list []string) {
 			list = append(list, f.Name+" ("+k.Ignored+")")
 		} else if _, ok := ParseAge(f.Value.Str); f.Name == "max-age" && !ok {
 			list = append(list, f.Name+" ("+invalidAge+")")
-		} else if k.Feature == queuekey.Offloading && checkValue(k, f.Value) != "" {
+		} else if (k.Feature == queuekey.Offloading || k.Feature == queuekey.WorkQueue) && checkValue(k, f.Value) != "" {
 			list = append(list, f.Name+" (invalid value)")
 		} else if p.rabbitMQ && k.Feature == queuekey.Retention {
 			list = append(list, f.Name+" (the policy was imported from RabbitMQ; delete it and set it again)")
@@ -124,6 +124,12 @@ func (s *Settings) missingPrerequisite(key string, v table.Value) string {
 		}
 		if s.Type != Classic {
 			return "applies only to classic queues"
+		}
+	case deliveryRate, deliveryBurst, maxUnacked, groupBy, groupConcurrency:
+		return s.whyWorkKeyIgnored(key)
+	case "expire-anywhere":
+		if on, _ := v.AsBool(); !on && s.Config.Grouped {
+			return "the messages of groups always expire anywhere"
 		}
 	case "cache-size", "cache-ttl", "deduplication-by":
 		if !s.Dedup.On {

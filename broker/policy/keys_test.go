@@ -21,6 +21,10 @@ func examples(k *queuekey.Key) (low, high table.Value) {
 		return str(v.Choices[0]), str(v.Choices[1])
 	case queuekey.CleanupPolicy:
 		return str("compact"), str("delete")
+	case queuekey.Rate:
+		return str("0.5"), table.IntValue(2)
+	case queuekey.GroupSource:
+		return str("routing-key"), str("header:key")
 	case queuekey.Ratio:
 		return table.IntValue(0), table.IntValue(1)
 	}
@@ -33,6 +37,9 @@ func declareWith(t Type, k *queuekey.Key, v table.Value) (table.Table, Settings,
 	if t != Stream {
 		all.Set("x-dead-letter-exchange", str("dlx"))
 		all.Set("x-message-deduplication", table.BoolValue(true))
+	}
+	if k.Name == groupConcurrency {
+		all.Set("x-group-by", str("routing-key"))
 	}
 	all.Set(k.ArgumentName(), v)
 	s, bad := Parse(all, Properties{Durable: true}, "q")

@@ -198,7 +198,12 @@ func Effective(user, operator *Policy) table.Table {
 			}
 			rule := queuekey.Named(f.Name).Operator
 			n, isInt := f.Value.AsInt()
-			if have, ok := def.Get(f.Name); ok && isInt && rule != queuekey.Override {
+			if have, ok := def.Get(f.Name); ok && f.Name == deliveryRate {
+				own, valid := parseRate(have)
+				if limit, limits := parseRate(f.Value); valid && (own <= limit || !limits) {
+					continue
+				}
+			} else if ok && isInt && rule != queuekey.Override {
 				m, ok := have.AsInt()
 				lower := uint64(m) <= uint64(n) // negative is unlimited
 				if ok && lower != (rule == queuekey.Floor) {
@@ -252,6 +257,9 @@ func (s Settings) With(definition table.Table) Settings {
 		s.KeepAcknowledged = min(n, MaxTTL)
 	}
 	s.Retry = s.Retry.with(definition, "")
+	if s.Type != Stream {
+		s.Limits = withLimits(s.Limits, definition, "")
+	}
 	if v, ok := definition.Get(pluginKey); ok && s.Type == Classic && !s.dedup.legacy {
 		s.dedup.on = new(isOn(v)) // the plugin prefers the policy to the argument
 		s.followPlugin()

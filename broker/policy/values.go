@@ -23,6 +23,11 @@ func accepts(want queuekey.Value, v table.Value) (ok bool) {
 	case queuekey.Ratio:
 		_, ok = parseRatio(v)
 		return ok
+	case queuekey.Rate:
+		_, ok = parseRate(v)
+		return ok
+	case queuekey.GroupSource:
+		ok = isGroupSource(v.Str)
 	case queuekey.Text:
 		ok = true
 	case queuekey.NonEmptyText:
@@ -58,7 +63,7 @@ func checkValue(k *queuekey.Key, v table.Value) string {
 		return quote("expected integer, got " + v.Kind.String())
 	case want.Kind == queuekey.Integer:
 		return outOfRange(k, n)
-	case want.Kind != queuekey.Ratio && v.Kind != want.WireKind():
+	case want.Kind != queuekey.Ratio && want.Kind != queuekey.Rate && v.Kind != want.WireKind():
 		return "{unacceptable_type," + v.Kind.String() + "}"
 	}
 	return refusal(k, v.Str)

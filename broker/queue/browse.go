@@ -65,7 +65,24 @@ func (q *Queue) Browse(at *Place, limit int, out *[]Entry) (more bool) {
 	return more
 }
 
+// BrowseRetries is Browse for the delayed messages that wait for a retry.
+func (q *Queue) BrowseRetries(at *Place, limit int, out *[]Entry) (more bool) {
+	if q.delays == nil {
+		return false
+	}
+	s := selection{limit: limit, order: compareDue}
+	q.delays[retries].browse(at, limit, &s)
+	more = s.appendTo(out)
+	if n := len(s.list); n > 0 {
+		*at = s.list[n-1].Place(true)
+	}
+	return more
+}
+
 func (r *ready) browse(at *Place, limit int, out *[]Entry) (more bool) {
+	if r.groups != nil {
+		return r.browseGrouped(at.Key, limit, out)
+	}
 	if r.levels == nil {
 		return r.plain.browse(at.Key, limit, out)
 	}
@@ -234,6 +251,9 @@ func byRank(a, b Entry) int {
 }
 
 func (s *selection) add(e *Entry) {
+	if s.cut && s.limit > 0 && s.order(*e, s.list[s.limit-1]) > 0 {
+		return
+	}
 	s.list = append(s.list, *e)
 	if len(s.list) >= 2*s.limit+chunkEntries {
 		s.prune()
@@ -255,15 +275,22 @@ func (s *selection) appendTo(out *[]Entry) (more bool) {
 }
 
 // Head is the ready message that leaves next, valid until the next change, nil if none is ready.
+// If all groups are blocked, it is the oldest one.
 func (q *Queue) Head() *Entry {
 	if q.ready.n == 0 {
 		return nil
 	}
-	return q.head()
+	if e := q.head(); e != nil {
+		return e
+	}
+	return q.ready.head()
 }
 
 // Oldest is the ready message that became ready first; it is valid until the next change, nil if none is ready.
 func (q *Queue) Oldest() (oldest *Entry) {
+	if q.ready.groups != nil && q.ready.n > 0 {
+		return q.ready.head()
+	}
 	for l := range q.ready.each() {
 		if l.empty() {
 			continue
@@ -275,16 +302,20 @@ func (q *Queue) Oldest() (oldest *Entry) {
 	return oldest
 }
 
-// Withdraw takes ready messages off the queue, wherever they are, for an operator who moves or deletes them: those at
+// Withdraw takes ready and delayed messages off the queue, wherever they are, for an operator who moves or deletes them: those at
 // the given places, in any order, that are still there. They go to out with the queue's reference; the owner
 // settles them. It takes the time of a walk to them.
 func (q *Queue) Withdraw(places []Place, out *[]Entry) {
+	q.withdrawDelayed(places, out)
 	before := len(*out)
 	byPriority := make(map[uint8][]uint64)
 	for _, p := range places {
 		if !p.Delayed {
 			byPriority[p.Priority] = append(byPriority[p.Priority], p.Key)
 		}
+	}
+	if q.ready.groups != nil {
+		q.ready.withdrawGrouped(byPriority[0], out)
 	}
 	for l, p := range q.ready.each() {
 		ranks := byPriority[uint8(p)]
@@ -382,6 +413,12 @@ func (q *Queue) Return(e Entry) {
 		panic("BUG: queue: return to a closed queue")
 	}
 	q.transit = false
+	q.noteExpiry(&e)
+	defer q.checkNow()
+	if q.ready.groups != nil {
+		q.ready.addGrouped(&e)
+		return
+	}
 	l := q.ready.enter(&e)
 	f := &l.fifo
 	if e.Due != 0 || e.Lag != 0 {
@@ -399,8 +436,6 @@ func (q *Queue) Return(e Entry) {
 	} else {
 		f.insert(&e)
 	}
-	q.noteExpiry(&e)
-	q.checkNow()
 }
 
 // insert puts an entry where its rank belongs.

@@ -40,6 +40,9 @@ func (q *Queue) check() error {
 			return err
 		}
 	}
+	if err := q.checkSlots(); err != nil {
+		return err
+	}
 	if err := q.debug.check(q.unacked); err != nil {
 		return err
 	}
@@ -66,6 +69,9 @@ func (a *arrivals) check(r *ready) error {
 
 // check walks all that is ready. With anywhere no message expires before soonest.
 func (r *ready) check(anywhere bool, soonest int64) (n int, bytes, resident int64, err error) {
+	if r.groups != nil {
+		return r.checkGrouped(soonest)
+	}
 	top := -1
 	var paged pagedCount
 	for l, p := range r.each() {
@@ -327,7 +333,7 @@ func (cs *consumers) check(unacked int) error {
 			return fmt.Errorf("consumer has %d inflight, room %d, prefetch %d", c.inflight, c.room, c.Prefetch)
 		}
 	}
-	if n != cs.n || exclusive != cs.exclusive || turns != cs.turns || takers != cs.takers {
+	if n != cs.n || exclusive != cs.exclusive || turns != int(cs.turns) || takers != int(cs.takers) {
 		return fmt.Errorf("%d consumers, %d exclusive, %d taking, %d with room: counted %d, %d, %d, %d",
 			n, exclusive, turns, takers, cs.n, cs.exclusive, cs.turns, cs.takers)
 	}

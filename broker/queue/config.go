@@ -39,6 +39,9 @@ type Config struct {
 	StrictPriorities bool
 	// SuspectsYield subjects large retained dead letters to the TTL and the limits; see suspects.go.
 	SuspectsYield bool
+	// Grouped selects message groups, which replace the priorities and the requeue order of any queue
+	// type, and imply ExpireAnywhere. It is fixed at Init.
+	Grouped bool
 	// FreeReturns keeps requeues that are not failures from counting toward the delivery limit.
 	FreeReturns   bool
 	DeliveryLimit int64 // redeliveries until a message is dead-lettered, None: no limit
@@ -52,7 +55,11 @@ var Plain = Config{MessageTTL: None, Expires: None, MaxLength: None, MaxBytes: N
 func (q *Queue) Init(cfg Config) {
 	q.nextSeq = 1
 	q.consumers.single = cfg.SingleActive
-	if cfg.MaxPriority != None {
+	if cfg.Grouped {
+		cfg.MaxPriority = None
+		q.ready.groups = newGroups(1)
+		q.consumers.preemptive = cfg.SingleActive && cfg.Quorum
+	} else if cfg.MaxPriority != None {
 		cfg.MaxPriority = min(max(cfg.MaxPriority, 0), math.MaxUint8)
 		q.ready.levels = newLevels(cfg.MaxPriority + 1)
 	} else if cfg.Quorum {
@@ -67,6 +74,8 @@ func (q *Queue) configure(cfg Config) {
 		// Deliveries counts no further than its maximum, which must exceed every limit.
 		cfg.DeliveryLimit = min(cfg.DeliveryLimit, math.MaxUint16-1)
 	}
+	// The oldest message can be blocked for long, and must not keep other groups' expired ones.
+	cfg.ExpireAnywhere = cfg.ExpireAnywhere || cfg.Grouped
 	q.cfg = cfg
 	q.beyond.n, q.beyond.bytes = 0, 0
 }
@@ -78,6 +87,7 @@ func (q *Queue) Reconfigure(cfg Config, now int64, out *Effects) {
 	cfg.MaxPriority, cfg.SingleActive, cfg.Quorum = q.cfg.MaxPriority, q.cfg.SingleActive, q.cfg.Quorum
 	cfg.StrictPriorities = q.cfg.StrictPriorities
 	cfg.NoExpiry = q.cfg.NoExpiry
+	cfg.Grouped = q.cfg.Grouped
 	if cfg.ExpireAnywhere && !q.cfg.ExpireAnywhere {
 		q.soonest, q.resume = 1, 0 // nobody kept it
 	}

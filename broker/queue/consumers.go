@@ -43,8 +43,8 @@ type rank struct {
 
 // consumers is a queue's consumers. Those that cannot take a message cost Dispatch nothing but their last turn.
 type consumers struct {
-	turns  int     // consumers in state taking
-	takers int     // those of them that have room
+	turns  int32   // consumers in state taking
+	takers int32   // those of them that have room
 	ranks  []*rank // the highest priority first
 	room   [1]*rank
 	// from: no rank before this index has a taking consumer. A step over one that has none is all
@@ -251,12 +251,9 @@ func (cs *consumers) reopen(c *Consumer) {
 	cs.admit(c)
 }
 
-// roomLook is how many consumers haveRoom asks at most. With more, whose connections have no room, publishes
+// roomLook is how many consumers roomFor asks at most. With more, whose connections have no room, publishes
 // to a full queue that rejects are refused although another consumer may take them.
 const roomLook = 256
-
-// haveRoom says whether the taking consumers together have room for n more deliveries.
-func (cs *consumers) haveRoom(n uint64) bool { return cs.roomFor(n) == n }
 
 // roomFor is for how many deliveries of n the taking consumers together have room, as far as their
 // Receivers have, too. A room that several share counts once, as that of the first of them.
@@ -342,6 +339,9 @@ func (q *Queue) Spent(c *Consumer) bool { return c.room == 0 }
 
 // HasTaker reports whether a consumer of at least the given priority can take a message.
 func (q *Queue) HasTaker(priority int64) bool {
+	if r := q.Restraint(); r == ByRate || r == ByMaxUnacked {
+		return false
+	}
 	cs := &q.consumers
 	for _, r := range cs.ranks {
 		if cs.takers == 0 || r.priority < priority {

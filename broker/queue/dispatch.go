@@ -1,16 +1,25 @@
 package queue
 
-// head is the message that leaves next, while there is one: those in transit leave as they came, whatever
-// their priorities.
+// head returns the message that leaves next. There must be a ready one. Messages in transit leave in
+// the order of their arrival, whatever their priorities. The result is nil if all groups are blocked.
 func (q *Queue) head() *Entry {
+	if q.ready.groups != nil {
+		return q.ready.groups.head()
+	}
 	if q.transit && q.ready.levels != nil {
 		return q.ready.levels.all[q.ready.levels.arrivals.first()].head()
 	}
 	return q.ready.head()
 }
 
-// pop removes the head.
-func (q *Queue) pop() {
+// pop removes the head. With unacked, it takes a slot of its group.
+func (q *Queue) pop(unacked bool) {
+	if gs := q.ready.groups; gs != nil {
+		e := gs.head()
+		gs.endTurn(unacked)
+		q.ready.removeGrouped(e)
+		return
+	}
 	if q.transit && q.ready.levels != nil {
 		q.ready.take(q.ready.levels.arrivals.first())
 		q.ready.levels.arrivals.pop()
@@ -32,7 +41,14 @@ func waits(e *Entry, committed uint64) bool {
 // Waiting says whether the next message is only held up by the journal, or a delayed one is:
 // Dispatch is worth another call after the next commit.
 func (q *Queue) Waiting(committed uint64) bool {
-	return q.ready.n > 0 && waits(q.head(), committed) || q.delays != nil && q.delays.hasFresh()
+	if q.delays != nil && q.delays.hasFresh() {
+		return true
+	}
+	if gs := q.ready.groups; gs != nil {
+		e := gs.head()
+		return gs.uncommitted.first() != nil || e != nil && waits(e, committed)
+	}
+	return q.ready.n > 0 && waits(q.head(), committed)
 }
 
 // dispatchBytes ends a Dispatch once it has delivered this many body bytes. Receivers see their
@@ -55,40 +71,31 @@ func (q *Queue) Dispatch(now int64, committed uint64, limit int, out *Effects) (
 
 func (q *Queue) dispatch(now int64, committed uint64, limit int, out *Effects) (more bool) {
 	left, bytes := limit, 0
-	plain := q.ready.levels == nil
+	plain := q.ready.levels == nil && q.ready.groups == nil
 	if plain {
 		q.ready.plain.fifo.warm(0, warmAhead)
-	} else if q.transit && !q.paused { // a long requeue pauses the queue, which then sorts only once
+	} else if q.transit && !q.paused && q.ready.levels != nil { // a long requeue pauses the queue, which then sorts only once
 		q.ready.levels.arrivals.update()
 	}
 	for q.ready.n > 0 {
 		var e *Entry
-		if plain {
+		switch {
+		case plain:
 			q.ready.plain.fifo.warm(warmAhead, 1)
 			e = q.ready.plain.head()
-		} else {
+		case q.ready.groups != nil:
+			e = q.ready.groups.committedHead(committed)
+		default:
 			e = q.head()
 		}
-		if q.expired(e, now) && !q.transit && left > 0 {
-			q.die(Expired, out)
+		if e != nil && q.expired(e, now) && !q.transit && left > 0 {
+			q.expireHead(out)
 			left--
 			continue
 		}
 		c := q.consumers.pick()
-		if c == nil {
-			// What was in transit came one by one: a limit let one go, then what had expired behind it.
-			if q.transit && q.ready.levels != nil && q.ready.n <= left && q.over() {
-				left -= q.replay(now, out)
-			}
-			batch := 1
-			if q.cfg.Quorum && !q.transit {
-				batch = left // as in RabbitMQ, the whole excess goes before the next head expires
-			}
-			q.transit, q.grace = false, 0
-			for left -= q.expire(now, left, out); left > 0 && q.trimsNow(); left -= q.expire(now, left, out) {
-				left -= q.trim(min(batch, left), out)
-			}
-			more = left == 0 && (q.due(now) || q.trimsNow())
+		if c == nil || e == nil || q.throttled && q.mustThrottle() {
+			more = q.enforceLimits(now, left, out)
 			break
 		}
 		if left == 0 || bytes >= dispatchBytes {
@@ -121,13 +128,19 @@ func (q *Queue) dispatch(now int64, committed uint64, limit int, out *Effects) (
 		if plain {
 			q.ready.pop()
 		} else {
-			q.pop()
+			q.pop(!c.NoAck)
+		}
+		if q.throttled {
+			q.throttle.take()
 		}
 		q.consumers.took(c)
 		left--
 	}
 	if q.ready.n == 0 {
 		q.grace = 0
+		if q.throttled {
+			q.throttle.starved = false
+		}
 	}
 	if q.stranded && q.ready.n == 0 {
 		q.stranded = false
@@ -135,6 +148,35 @@ func (q *Queue) dispatch(now int64, committed uint64, limit int, out *Effects) (
 	}
 	q.checkNow()
 	return more
+}
+
+// mustThrottle reports whether the limits stop a delivery for which a message and a consumer are ready.
+func (q *Queue) mustThrottle() bool {
+	q.throttle.starved = q.throttle.starved || q.throttle.lacksToken()
+	return q.allowance() == 0
+}
+
+// enforceLimits applies the time to live and the length limits when nothing can be delivered. It removes
+// at most left messages, and reports whether more must go.
+func (q *Queue) enforceLimits(now int64, left int, out *Effects) (more bool) {
+	// Messages in transit meet the limits one by one, in the order of their arrival.
+	if q.transit && q.ready.levels != nil && q.ready.n <= left && q.over() {
+		left -= q.replay(now, out)
+	}
+	batch := 1
+	if q.cfg.Quorum && !q.transit {
+		batch = left // as in RabbitMQ, the whole excess goes before the next head expires
+	}
+	q.transit, q.grace = false, 0
+	for left -= q.expire(now, left, out); left > 0 && q.trimsNow(); left -= q.expire(now, left, out) {
+		left -= q.trim(min(batch, left), out)
+	}
+	return left == 0 && (q.due(now) || q.trimsNow())
+}
+
+func (q *Queue) expireHead(out *Effects) {
+	out.Dead = append(out.Dead, Dead{Entry: *q.head(), Reason: Expired})
+	q.pop(false)
 }
 
 // Get takes the next message for a basic.get, which no prefetch limits and single active
@@ -154,21 +196,31 @@ func (q *Queue) Get(now int64, out *Effects) (e Entry, ok bool) {
 
 // GetCommitted is Get, except that it leaves a head whose record is not committed and reports that.
 func (q *Queue) GetCommitted(now int64, committed uint64, out *Effects) (e Entry, ok, uncommitted bool) {
-	if ok = q.prepareHead(now, out); !ok || waits(q.head(), committed) {
+	ok = q.prepareHead(now, out)
+	if !ok || waits(q.head(), committed) {
 		return Entry{}, false, ok
 	}
 	e, ok = q.takeHead(out)
 	return e, ok, false
 }
 
-// prepareHead applies delays and expiry, and reports whether a message is ready.
+// prepareHead applies delays and expiry, and reports whether a message may be delivered.
 func (q *Queue) prepareHead(now int64, out *Effects) bool {
 	if q.delays != nil {
 		q.ripen(now, sweep, out)
 	}
-	expiring := q.expire(now, sweep, out) == sweep && q.ready.n > 0 && q.head().expired(now)
-	q.checkNow()
-	return !expiring && q.ready.n > 0
+	defer q.checkNow()
+	expired := q.expire(now, sweep, out)
+	if gs := q.ready.groups; gs != nil {
+		gs.turns.prepend(&gs.uncommitted)
+		for ; expired < sweep && !q.transit && gs.head() != nil && q.expired(gs.head(), now); expired++ {
+			q.expireHead(out)
+		}
+	}
+	if q.ready.n == 0 || q.Restraint() != Unrestrained {
+		return false
+	}
+	return expired < sweep || !q.head().expired(now)
 }
 
 func (q *Queue) takeHead(out *Effects) (Entry, bool) {
@@ -179,7 +231,10 @@ func (q *Queue) takeHead(out *Effects) (Entry, bool) {
 			return Entry{}, false
 		}
 	}
-	q.pop()
+	q.pop(false)
+	if q.throttled {
+		q.throttle.take()
+	}
 	q.Keep(&e)
 	return e, true
 }
@@ -190,6 +245,9 @@ func (q *Queue) Keep(e *Entry) {
 	q.unacked++
 	q.unackedBytes += int64(e.Size)
 	q.debug.take(nil, e.Seq)
+	if e.Group != 0 {
+		q.HoldGroup(e.Group)
+	}
 	q.checkNow()
 }
 
@@ -205,6 +263,9 @@ func (q *Queue) settle(c *Consumer, e *Entry) {
 	q.debug.give(c, e.Seq)
 	q.unacked--
 	q.unackedBytes -= int64(e.Size)
+	if e.Group != 0 {
+		q.ready.groups.countSlots(e.Group, -1, 0)
+	}
 	if c != nil {
 		c.inflight--
 		q.consumers.freed(c)

@@ -24,6 +24,8 @@ type Entry struct {
 	Returns   uint16 // the part of Deliveries that were not failures
 	Grade     uint8  // in a quorum queue, the publisher's priority plus 1; 0 for the default
 	Oversized bool   // it is unacked or dead, and a client's size limit has ended its delivery
+
+	Group uint64 // the hash of its key, or NoKey; 0 unless the queue has Config.Grouped
 }
 
 // rank is a message's place among the ready ones of its priority, lowest first: its Seq, or where
@@ -63,6 +65,9 @@ type Dead struct {
 type Effects struct {
 	Deliver []Delivery
 	Dead    []Dead
+	// Joined has the delayed messages that have joined their groups. The owner journals their State,
+	// which keeps their order across a crash. They carry no reference.
+	Joined []Entry
 	// Loader is set by the owner, and Reset keeps it. Without one, paged entries leave with a nil Msg.
 	Loader Loader
 }
@@ -74,6 +79,9 @@ const effectsKept = 4096
 func (e *Effects) Reset() {
 	e.Deliver = reset(e.Deliver)
 	e.Dead = reset(e.Dead)
+	if e.Joined != nil {
+		e.Joined = reset(e.Joined)
+	}
 }
 
 func reset[T any](s []T) []T {

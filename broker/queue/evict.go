@@ -33,6 +33,9 @@ func (r *ready) evict(visit func(*Entry) bool) bool {
 		}
 		return more
 	}
+	if r.groups != nil {
+		return r.groups.list.evict(0, func(e *Entry) bool { return offer(e, &r.resident, counted) })
+	}
 	for l := range r.each() {
 		for f := range l.fifos() {
 			if !f.evict(&r.resident, counted) {

@@ -36,6 +36,10 @@ func (q *Queue) expunge(now int64, limit int, out *Effects) {
 	before := len(out.Dead)
 	looked := 0
 	q.soonest = 0
+	if q.ready.groups != nil {
+		q.soonest = q.ready.expungeGrouped(now, limit, out)
+		looked = len(q.ready.groups.list.segments)
+	}
 	for l, p := range q.ready.each() {
 		if q.soonest = earliest(q.soonest, l.expunge(now, limit-(len(out.Dead)-before), out)); l.empty() {
 			q.ready.leave(p)

@@ -17,16 +17,21 @@ type Loader interface {
 // DropHead removes and returns a head whose message can never be loaded. The owner settles it.
 func (q *Queue) DropHead() Entry {
 	e := *q.head()
-	q.pop()
+	q.pop(false)
 	q.checkNow()
 	return e
 }
 
 // Upcoming yields the head and the entries that follow it in the same list. A priority level has
 // separate lists for new, requeued and formerly delayed messages. Entries are valid during the call.
+// With groups, it follows their turns.
 func (q *Queue) Upcoming() iter.Seq[*Entry] {
 	return func(yield func(*Entry) bool) {
 		if q.ready.n == 0 {
+			return
+		}
+		if q.ready.groups != nil {
+			q.ready.groups.upcoming(yield)
 			return
 		}
 		l := &q.ready.plain

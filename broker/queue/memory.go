@@ -20,6 +20,9 @@ func (q *Queue) Resident() int64 {
 
 // IndexMemory is how many bytes the places of the ready and delayed messages take: what holds them, not the messages.
 func (q *Queue) IndexMemory() (n int64) {
+	if q.ready.groups != nil {
+		n = q.ready.groups.memory()
+	}
 	for l := range q.ready.each() {
 		for f := range l.fifos() {
 			n += f.memory

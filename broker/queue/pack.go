@@ -7,7 +7,7 @@ import (
 )
 
 // A block is a run of journaled entries without their messages, in a form that a long backlog can
-// afford: a byte or two for each instead of 64, and no pointers for the garbage collector to follow.
+// afford: a byte or two for each instead of 72, and no pointers for the garbage collector to follow.
 // Blocks are also what a checkpoint holds: the format is part of the disk format (spec/storage.md).
 //
 //	uvarint  number of entries
@@ -22,6 +22,7 @@ import (
 //	  varint   bit 3: Expiry's distance from the entry before; without it 0
 //	  uvarint  bit 4: Death<<26 | Transient<<25 | Deliveries<<9 | Priority<<1 | Redelivered; without it as before
 //	  uvarint  bit 5: Uncounted<<23 | Returns<<7 | Grade<<1 | Retried; without it as before (format 10)
+//	  8 bytes  after a Grade of 63: Group (format 15)
 //
 // Records of one queue follow each other more often than not, so the guess is that Pos grows by
 // the size of the entry before and by what it grew beyond that last time.
@@ -102,7 +103,7 @@ func AppendBlock(dst []byte, entries []Entry) []byte {
 	dst = binary.AppendUvarint(dst, p.seq+1)
 	dst = binary.AppendUvarint(dst, p.pos)
 	same := uint64(0) // entries since the last tag that are as the one before
-	extension := uint64(0)
+	var ext extension
 	flush := func() {
 		if same > 0 {
 			dst = append(dst, 0)
@@ -133,9 +134,9 @@ func AppendBlock(dst []byte, entries []Entry) []byte {
 		if flags != p.flags {
 			tag |= hasFlags
 		}
-		if x := e.extension(); x != extension {
+		if x := e.extension(); x != ext {
 			tag |= hasExtension
-			extension = x
+			ext = x
 		}
 		if tag == 0 {
 			same++
@@ -158,13 +159,19 @@ func AppendBlock(dst []byte, entries []Entry) []byte {
 				dst = binary.AppendUvarint(dst, flags)
 			}
 			if tag&hasExtension != 0 {
-				dst = binary.AppendUvarint(dst, extension)
+				dst = ext.appendTo(dst)
 			}
 		}
 		p.step(e.Seq, pos, size, e.Expiry, flags)
 	}
 	flush()
 	return dst
+}
+
+// blockLen returns the number of entries in a valid block.
+func blockLen(block []byte) int {
+	n, _ := binary.Uvarint(block)
+	return int(n &^ delayedForm)
 }
 
 // ErrBlock is a block that AppendBlock did not make.
@@ -186,7 +193,8 @@ func DecodeBlock(dst []Entry, src []byte) (entries []Entry, rest []byte, err err
 	}
 	first, at := r.uvarint(), r.uvarint()
 	p := newPacker(first, at)
-	var same, extension uint64
+	var same uint64
+	var ext extension
 	for i := range n {
 		seq, pos, size, expiry, flags := p.seq+1, p.pos+p.size+p.beyond, p.size, p.expiry, p.flags
 		if i == 0 {
@@ -219,7 +227,7 @@ func DecodeBlock(dst []Entry, src []byte) (entries []Entry, rest []byte, err err
 					flags = r.uvarint()
 				}
 				if tag&hasExtension != 0 {
-					extension = r.uvarint()
+					ext = r.extension()
 				}
 			}
 			if r.bad || bits.Len64(size) > 32 || flags>>deathShift > uint64(Reasons) || i > 0 && seq <= p.seq {
@@ -232,7 +240,7 @@ func DecodeBlock(dst []Entry, src []byte) (entries []Entry, rest []byte, err err
 		e.Seq, e.Pos, e.Expiry, e.Size = seq, pos, expiry, uint32(size)
 		e.Deliveries, e.Priority, e.Death = uint16(flags>>9), uint8(flags>>1), uint8(flags>>deathShift)
 		e.Redelivered, e.Journaled, e.Transient = flags&1 == 1, true, flags>>flagBits&1 == 1
-		if extension != 0 && !e.setExtension(extension) {
+		if ext != (extension{}) && !e.setExtension(ext) {
 			return dst, src, ErrBlock
 		}
 		p.step(seq, pos, size, expiry, flags)

@@ -108,7 +108,7 @@ func appendDelayed(dst []byte, entries []Entry) []byte {
 	dst = binary.AppendUvarint(dst, p.pos)
 	dst = binary.AppendUvarint(dst, uint64(p.due))
 	run := -1 // where the run begins in dst
-	extension := uint64(0)
+	var ext extension
 	for i := range entries {
 		e := &entries[i]
 		pos, size, ttl, flags, lag := e.Position(), uint64(e.Size), e.ttl(), e.flags(), uint64(e.Lag)
@@ -135,9 +135,9 @@ func appendDelayed(dst []byte, entries []Entry) []byte {
 		if lag != guessLag {
 			tag |= dLag
 		}
-		if x := e.extension(); x != extension {
+		if x := e.extension(); x != ext {
 			tag |= dExtension
-			extension = x
+			ext = x
 		}
 		if run >= 0 && dst[run] == tag && dst[run+1] < math.MaxUint8 {
 			dst[run+1]++
@@ -167,7 +167,7 @@ func appendDelayed(dst []byte, entries []Entry) []byte {
 			dst = binary.AppendUvarint(dst, lag)
 		}
 		if tag&dExtension != 0 {
-			dst = binary.AppendUvarint(dst, extension)
+			dst = ext.appendTo(dst)
 		}
 		p.step(i == 0, e.Seq, pos, size, e.Due, ttl, flags, lag)
 	}
@@ -183,7 +183,7 @@ func decodeDelayed(dst []Entry, src []byte, r *reader, n uint64) (entries []Entr
 	p := newDelayedPacker(first, at, int64(due0))
 	delayed := false                // as one of them is, at least
 	tag, left := byte(0), uint64(0) // of the run
-	extension := uint64(0)
+	var ext extension
 	for i := range n {
 		if left == 0 {
 			tag, left = r.byte(), uint64(r.byte())+1
@@ -214,7 +214,7 @@ func decodeDelayed(dst []Entry, src []byte, r *reader, n uint64) (entries []Entr
 			lag = r.uvarint()
 		}
 		if tag&dExtension != 0 {
-			extension = r.uvarint()
+			ext = r.extension()
 		}
 		if r.bad || bits.Len64(size) > 32 || flags>>deathShift > uint64(Reasons) || bits.Len64(lag) > 32 {
 			return dst, src, ErrBlock
@@ -224,7 +224,7 @@ func decodeDelayed(dst []Entry, src []byte, r *reader, n uint64) (entries []Entr
 			Priority: uint8(flags >> 1), Redelivered: flags&1 == 1, Journaled: true, Transient: flags>>flagBits&1 == 1,
 			Death: uint8(flags >> deathShift),
 		}
-		if !e.setExtension(extension) {
+		if !e.setExtension(ext) {
 			return dst, src, ErrBlock
 		}
 		if ttl != 0 {

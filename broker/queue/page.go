@@ -59,6 +59,9 @@ type cursor struct {
 
 // pageOut pages out up to limit entries, the lower levels first: only the highest one keeps any.
 func (r *ready) pageOut(keep int64, committed uint64, limit int, out *[]*message.Message) (more bool) {
+	if r.groups != nil {
+		return r.pageOutGrouped(keep, committed, limit, out)
+	}
 	page := func(l *level, keep int64) {
 		for f := range l.fifos() {
 			looked, saved := f.pageOut(r, keep, committed, limit, out)
@@ -223,7 +226,10 @@ func (b *Backlog) Take(limit int, out *[]Entry) {
 // detach takes everything out, whatever its length.
 func (r *ready) detach() ready {
 	all := *r
-	*r = ready{}
+	*r = ready{groups: r.groups}
+	if r.groups != nil {
+		all.groups = r.groups.detach()
+	}
 	if all.levels != nil {
 		r.levels = newLevels(len(all.levels.all))
 		r.levels.quorum, r.levels.strict = all.levels.quorum, all.levels.strict
@@ -245,6 +251,9 @@ type Move struct {
 // position. With relocate, those found are at To from now on, where the journal has a committed
 // copy. It takes the time of decoding the chunks that they are in.
 func (q *Queue) Find(moves []Move, relocate bool) {
+	if q.ready.groups != nil {
+		q.ready.groups.list.match(moves, relocate)
+	}
 	for l := range q.ready.each() {
 		for i := range l.back {
 			Match(moves, &l.back[i], relocate)
@@ -378,6 +387,9 @@ type Piece struct {
 // either.
 func (q *Queue) Pieces() iter.Seq[Piece] {
 	return func(yield func(Piece) bool) {
+		if q.ready.groups != nil && !q.ready.groups.list.pieces(yield) {
+			return
+		}
 		for l := range q.ready.each() {
 			if !l.pieces(yield) {
 				return

@@ -24,6 +24,11 @@ import (
 // caller's, and the owner nacks. RejectPublishDLX adds m, with a reference of its own, to
 // out.Dead with Seq 0.
 func (q *Queue) Publish(m *message.Message, journaled bool, now int64, out *Effects) (e Entry, ok bool) {
+	return q.PublishTo(NoKey, m, journaled, now, out)
+}
+
+// PublishTo is Publish for a message of a group. A queue without Config.Grouped ignores the group.
+func (q *Queue) PublishTo(group uint64, m *message.Message, journaled bool, now int64, out *Effects) (e Entry, ok bool) {
 	if q.closed {
 		panic("BUG: queue: publish to a closed queue")
 	}
@@ -36,7 +41,10 @@ func (q *Queue) Publish(m *message.Message, journaled bool, now int64, out *Effe
 		from = m.Due(now)
 		e.Due = from
 	}
-	transit := e.Due == 0 && q.arrives()
+	if q.cfg.Grouped {
+		e.Group = group
+	}
+	transit := e.Due == 0 && q.arrives(e.Group)
 	// Field by field: a literal would be made apart and copied.
 	e.Msg, e.Size, e.Journaled, e.Transient = m, uint32(size), journaled, journaled && !m.Durable() && !q.cfg.Quorum
 	e.Expiry = q.expiry(m, from)
@@ -45,7 +53,7 @@ func (q *Queue) Publish(m *message.Message, journaled bool, now int64, out *Effe
 	}
 	if q.cfg.Overflow != DropHead && q.refuses(int64(size), transit) {
 		var fits bool
-		if fits, transit = q.yield(int64(size), e.Due == 0, now, out); !fits {
+		if fits, transit = q.yield(&e, now, out); !fits {
 			if q.cfg.Overflow == RejectPublishDLX {
 				m.Retain(1)
 				e.Journaled, e.Transient = false, false
@@ -84,12 +92,11 @@ func (q *Queue) Publish(m *message.Message, journaled bool, now int64, out *Effe
 	return e, true
 }
 
-// yield removes expired heads, which take nobody's place, until a message of size bytes that was refused fits in, and
-// says whether that one, if it becomes ready at once, is in transit.
-func (q *Queue) yield(size int64, atOnce bool, now int64, out *Effects) (fits, transit bool) {
+// yield removes expired heads until a refused entry fits, and reports whether that is then in transit.
+func (q *Queue) yield(e *Entry, now int64, out *Effects) (fits, transit bool) {
 	for q.expire(now, 1, out) > 0 {
-		transit = atOnce && q.arrives()
-		if !q.refuses(size, transit) {
+		transit = e.Due == 0 && q.arrives(e.Group)
+		if !q.refuses(int64(e.Size), transit) {
 			return true, transit
 		}
 	}
@@ -132,7 +139,8 @@ func (q *Queue) ripen(now int64, limit int, out *Effects) (n int) {
 			continue
 		}
 		q.rankLast(&e)
-		if q.transit = q.arrives(); q.transit {
+		q.transit = q.arrives(e.Group)
+		if q.transit {
 			if q.strands(&e, now, out) {
 				continue
 			}
@@ -141,6 +149,9 @@ func (q *Queue) ripen(now int64, limit int, out *Effects) (n int) {
 			continue
 		}
 		q.ready.ripen(&e)
+		if e.Group != 0 {
+			out.Joined = append(out.Joined, e)
+		}
 		q.noteExpiry(&e)
 		if !q.transit {
 			q.offerFirst()
@@ -178,7 +189,7 @@ func (q *Queue) refuses(size int64, transit bool) bool {
 		maxBytes = max(maxBytes-waitingBytes, 0)
 	}
 	if limit := maxLength; limit >= 0 && n > limit {
-		if limit == 0 || !transit || !q.consumers.haveRoom(uint64(n-limit)) {
+		if limit == 0 || !transit || !q.haveRoom(uint64(n-limit)) {
 			return true
 		}
 	}
@@ -187,7 +198,7 @@ func (q *Queue) refuses(size int64, transit bool) bool {
 			return true
 		}
 		waiting := uint64(q.ready.n)
-		stay := waiting - q.consumers.roomFor(waiting)
+		stay := waiting - q.roomFor(waiting)
 		// With other room than when they came, nobody knows what those that stay take: everything then.
 		return stay > 0 && (stay != q.beyond.n || q.beyond.bytes+size > limit)
 	}

@@ -31,9 +31,15 @@
 //
 // A requeue can have a delay too. Such a retry returns to the head when it is due.
 //
+// # Message groups and delivery limits
+//
+// With Config.Grouped, that order holds within each group, and groups are served in turn; see groups.go.
+// Limits throttle the deliveries. While they or the groups allow none, the consumers count as full, so
+// the length limits and the time to live apply.
+//
 // # Memory
 //
-// A queue takes memory for what it holds only: 64 bytes for an entry beside its message. PageOut
+// A queue takes memory for what it holds only: 72 bytes for an entry beside its message. PageOut
 // leaves journaled messages to the journal, and their entries then take 1 to 8 bytes, or up to 12
 // where delays are mixed.
 //
@@ -76,11 +82,11 @@ type Queue struct {
 	transit bool
 	// stranded: a message died because consumers had room only for those in transit before it. Once these are
 	// handed out, the consumers have lost a turn to it.
-	stranded bool
-	retried  bool   // see HasRetried
-	grace    uint16 // publishes until the limits apply again; see offerFirst
-	cfg      Config
-	ready    ready
+	stranded  bool
+	throttled bool   // throttle is not nil
+	grace     uint16 // publishes until the limits apply again; see offerFirst
+	cfg       Config
+	ready     ready
 
 	consumers consumers
 
@@ -93,9 +99,11 @@ type Queue struct {
 	// before resume nobody looks for those that have expired.
 	soonest, resume int64
 
-	retained *ready // dead letters that wait for a retry; nil when there are none
-	requeues uint64 // see Requeues
+	throttle *throttle // nil without a rate and a limit on unacked messages
+	retained *ready    // dead letters that wait for a retry; nil when there are none
+	requeues uint64    // see Requeues
 	suspects suspectCount
+	retried  bool // see HasRetried
 	trimming bool // an excess is left to Expire; see trim.go
 
 	debug debug

@@ -25,12 +25,14 @@ const (
 	highWeight = 2
 )
 
+func (q *Queue) hasQuorumLevels() bool { return q.cfg.Quorum && !q.cfg.Grouped }
+
 // Level returns the Entry.Priority of a message published with the given priority.
 func (q *Queue) Level(priority uint8) uint8 {
 	switch {
 	case q.cfg.MaxPriority != None:
 		return min(priority, uint8(q.cfg.MaxPriority))
-	case q.cfg.Quorum && priority > maxNormalPriority:
+	case q.hasQuorumLevels() && priority > maxNormalPriority:
 		return levelHigh
 	}
 	return levelNormal
@@ -39,7 +41,7 @@ func (q *Queue) Level(priority uint8) uint8 {
 // Prioritize sets the Priority and the Grade of a new entry.
 func (q *Queue) Prioritize(e *Entry, a *message.Attributes) {
 	e.Priority = q.Level(a.Priority)
-	if q.cfg.Quorum && a.HasPriority() && a.Priority != maxNormalPriority {
+	if q.hasQuorumLevels() && a.HasPriority() && a.Priority != maxNormalPriority {
 		e.Grade = min(a.Priority, Priorities-1) + 1
 	}
 }
@@ -151,7 +153,7 @@ func (q *Queue) rankLast(e *Entry) {
 
 // reinsert makes a requeued entry ready. A classic queue restores its original position.
 func (q *Queue) reinsert(e *Entry) {
-	if q.cfg.Quorum {
+	if q.hasQuorumLevels() {
 		q.rankLast(e)
 		q.ready.ripen(e)
 	} else {
@@ -165,7 +167,7 @@ func (q *Queue) reinsert(e *Entry) {
 // dropped that rule together with the two levels.
 func (q *Queue) requeueLevel(e *Entry, nacked bool) uint8 {
 	switch {
-	case !q.cfg.Quorum:
+	case !q.hasQuorumLevels():
 		return e.Priority
 	case nacked && q.cfg.DeliveryLimit == None && !q.cfg.StrictPriorities:
 		return levelNormal

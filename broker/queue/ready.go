@@ -19,7 +19,8 @@ type ready struct {
 	resident int64 // the cost of what could be paged out
 
 	plain  level
-	levels *levels // nil for a plain queue
+	levels *levels // nil without priorities
+	groups *groups // nil without message groups; otherwise it has all entries
 
 	// paged is nil until a message is paged out. It is a pointer to keep HotBytes small.
 	paged *pagedCount
@@ -56,8 +57,11 @@ type levels struct {
 func newLevels(n int) *levels { return &levels{all: make([]*level, n)} }
 
 // head is the message that leaves next. It may be called while n > 0, and the result is valid until
-// the next change.
+// the next change. With groups it is the oldest message instead, which the length limits drop first.
 func (r *ready) head() *Entry {
+	if r.groups != nil {
+		return r.groups.list.first()
+	}
 	if r.levels == nil {
 		return r.plain.head()
 	}
@@ -66,6 +70,10 @@ func (r *ready) head() *Entry {
 
 // pop removes the head.
 func (r *ready) pop() {
+	if r.groups != nil {
+		r.removeGrouped(r.head())
+		return
+	}
 	if r.levels == nil {
 		r.takeFrom(&r.plain)
 		return
@@ -78,9 +86,9 @@ func (r *ready) pop() {
 func (r *ready) firstExpiry() (at int64) {
 	ls := r.levels
 	switch {
-	case ls == nil:
+	case ls == nil && r.groups == nil:
 		return r.plain.head().Expiry
-	case !ls.strict:
+	case ls == nil || !ls.strict:
 		return r.head().Expiry
 	}
 	for used := ls.used[0]; used != 0; used &= used - 1 {
@@ -139,12 +147,21 @@ func (r *ready) leave(p int) {
 
 // push adds a message that is newer than all others of its level.
 func (r *ready) push(e *Entry) {
+	if r.groups != nil {
+		r.addGrouped(e)
+		return
+	}
 	r.enter(e).fifo.push(e)
 }
 
 // restore is push for a recovery: a long run of messages whose bodies are in the journal is packed as
 // it comes. It panics when e is not newer than all others of its level.
 func (r *ready) restore(e *Entry) {
+	if r.groups != nil {
+		r.enter(e)
+		r.groups.restore(e)
+		return
+	}
 	f := &r.enter(e).fifo
 	f.checkOrder(e.Seq)
 	f.push(e)
@@ -181,6 +198,10 @@ func (r *ready) restoreBlock(block []byte, first uint64, bytes int64, redelivere
 
 // ripen adds a message with a new rank (see rankLast) behind all others of its level.
 func (r *ready) ripen(e *Entry) {
+	if r.groups != nil {
+		r.addGrouped(e)
+		return
+	}
 	l := r.enter(e)
 	if l.ripe == nil {
 		l.ripe = &fifo{ripe: true}
@@ -190,6 +211,10 @@ func (r *ready) ripen(e *Entry) {
 
 // requeue adds a message that left by pop.
 func (r *ready) requeue(e *Entry) {
+	if r.groups != nil {
+		r.addGrouped(e)
+		return
+	}
 	r.enter(e).back.push(e)
 }
 
@@ -304,7 +329,7 @@ type fifo struct {
 }
 
 const (
-	chunkEntries      = 128 // 8 KiB
+	chunkEntries      = 128 // 9 KiB
 	smallChunkEntries = 8
 )
 

@@ -43,6 +43,7 @@ func (q *Queue) RequeueFor(c *Consumer, e Entry, cause Cause, now int64, out *Ef
 		e.Retried, e.Due, e.Lag = true, cause.RetryAt, 0
 		q.retried = true
 		q.delay()[retries].push(&e)
+		q.countRetry(&e, 1)
 	case q.readmit(&e, now, out):
 		q.reinsert(&e)
 		if q.transit && !cause.Nacked && q.ready.levels != nil {
@@ -65,7 +66,7 @@ func (q *Queue) offerFirst() {
 
 // readmit prepares the queue for an entry that comes back. It returns false if the entry has died.
 func (q *Queue) readmit(e *Entry, now int64, out *Effects) bool {
-	if q.ready.n == 0 || !q.transit {
+	if q.ready.n == 0 || !q.transit || q.cfg.Grouped { // e may take the slot of a message in transit
 		q.transit = false
 		return true
 	}
@@ -113,9 +114,10 @@ const maxHeadRetries = 16 << 10
 func (q *Queue) endRetry(e *Entry, now int64, out *Effects) {
 	q.requeues++
 	q.offerFirst()
+	q.countRetry(e, -1)
 	switch {
 	case !q.readmit(e, now, out):
-	case q.cfg.Quorum || q.ready.levelOf(e).openBack(e.rank()):
+	case q.cfg.Quorum || q.cfg.Grouped || q.ready.levelOf(e).openBack(e.rank()):
 		q.reinsert(e)
 	default:
 		q.rankLast(e)

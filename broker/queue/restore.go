@@ -15,33 +15,43 @@ func (q *Queue) Restore(e Entry) {
 	} else {
 		e.Priority = min(e.Priority, uint8(len(q.ready.levels.all)-1))
 	}
-	q.nextSeq = max(q.nextSeq, e.Seq+1)
 	q.retried = q.retried || e.Retried
 	if e.Death == 0 && q.cfg.Quorum && q.cfg.DeliveryLimit != None && int64(e.Deliveries) > q.cfg.DeliveryLimit {
 		e.Death = uint8(DeliveryLimit) + 1 // a crash was its last requeue
 	}
+	joined := q.cfg.Grouped && e.Lag != 0 && e.Death == 0 && !e.Retried
+	if e.Group != 0 && !joined {
+		e.Lag = 0
+	}
+	e.Group = max(e.Group, NoKey)
+	if !q.cfg.Grouped { // an entry has a group if a repair has replaced the queue's definition
+		e.Group = 0
+	}
+	q.nextSeq = max(q.nextSeq, e.rank()+1)
 	if e.Death != 0 {
 		q.retain(&e)
 		return
 	}
-	if e.Due != 0 {
-		part := published
-		if e.Retried {
-			part = retries
-		}
-		q.delay()[part].restore(&e)
+	if e.Due != 0 && !joined {
+		q.delay().partOf(&e).restore(&e)
+		q.countRetry(&e, 1)
 		return
 	}
 	q.transit = false
 	q.ready.restore(&e)
 	q.noteExpiry(&e)
-	q.checkNow()
+	if !q.cfg.Grouped { // its list is complete only after Restored
+		q.checkNow()
+	}
 }
 
 // Restored ends a recovery.
 func (q *Queue) Restored() {
 	for d := range q.delays.parts {
 		d.restored()
+	}
+	for gs := q.ready.groups; gs != nil && len(gs.restoring) > 0; {
+		gs.restoreJoined()
 	}
 	q.checkNow()
 }
@@ -60,7 +70,7 @@ func (q *Queue) RestoreBlock(block []byte, first, last uint64, bytes int64) bool
 // RestorePacked is RestoreBlock with a choice: unless redelivered is set, each entry keeps the flag
 // stored in the block. It also accepts a quorum queue whose messages all have normal priority.
 func (q *Queue) RestorePacked(block []byte, first, last uint64, bytes int64, redelivered bool) bool {
-	if q.cfg.MaxPriority != None || q.ready.n == 0 || q.ready.levels != nil && q.ready.levels.used[0]&(1<<q.ready.levels.normal()) == 0 {
+	if q.cfg.MaxPriority != None || q.cfg.Grouped || q.ready.n == 0 || q.ready.levels != nil && q.ready.levels.used[0]&(1<<q.ready.levels.normal()) == 0 {
 		return false
 	}
 	q.ready.restoreBlock(block, first, bytes, redelivered)

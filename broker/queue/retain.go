@@ -23,7 +23,7 @@ func (q *Queue) Refund(c *Consumer, e *Entry) {
 
 // Rejects reports whether Publish would refuse a message with a body of size bytes.
 func (q *Queue) Rejects(size int) bool {
-	return q.cfg.Overflow != DropHead && q.refuses(int64(size), q.arrives())
+	return q.cfg.Overflow != DropHead && q.refuses(int64(size), !q.cfg.Grouped && q.arrives(0))
 }
 
 // Retain keeps a dead letter that could not be forwarded, and returns its new state. Consumers do

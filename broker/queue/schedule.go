@@ -11,6 +11,14 @@ const (
 	releasing        // retries whose wait an operator is ending
 )
 
+// partOf returns the part in which a delayed entry begins its wait.
+func (s *schedule) partOf(e *Entry) *delays {
+	if e.Retried {
+		return &s[retries]
+	}
+	return &s[published]
+}
+
 // total returns the number and the body size of the messages in the parts from first on.
 func (s *schedule) total(first int) (n int, bytes int64) {
 	for i := first; i < len(s); i++ {

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"cmp"
+	"encoding/binary"
 	"math"
 )
 
@@ -16,6 +17,8 @@ type State struct {
 	Returns   uint16
 	Uncounted uint32
 	RetryAt   int64 // Unix ms at which the last requeue's delay ends; 0 if it had none
+
+	Lag uint32 // of a delayed message that has joined its group; needs data format 15
 }
 
 // State returns the entry's current state.
@@ -23,6 +26,9 @@ func (e *Entry) State() State {
 	s := State{Deliveries: e.Deliveries, Priority: e.Priority, Death: e.Death, Returns: e.Returns, Uncounted: e.Uncounted}
 	if e.Retried {
 		s.RetryAt = e.Due
+	}
+	if e.Group != 0 {
+		s.Lag = e.Lag
 	}
 	return s
 }
@@ -63,7 +69,7 @@ func (e *Entry) Returned() bool { return e.Priority == levelReturned }
 func (s State) requeues() int64 { return int64(s.Deliveries) + int64(s.Uncounted) }
 
 // Changed reports whether the state differs from that of a newly published message.
-func (s State) Changed() bool { return s.requeues() > 0 || s.Death != 0 }
+func (s State) Changed() bool { return s.requeues() > 0 || s.Death != 0 || s.Lag != 0 }
 
 // Extended reports whether the state needs data format 10.
 func (s State) Extended() bool { return s.Returns > 0 || s.Uncounted > 0 || s.RetryAt != 0 }
@@ -88,6 +94,7 @@ func (s State) Merge(o State) State {
 		cmp.Compare(o.Returns, s.Returns),
 		// A delay replaces none, and an operator's release replaces it with an earlier time.
 		cmp.Compare(cmp.Or(s.RetryAt, math.MaxInt64), cmp.Or(o.RetryAt, math.MaxInt64)),
+		cmp.Compare(o.Lag, s.Lag),
 		level,
 	)
 	if newer > 0 {
@@ -102,6 +109,12 @@ func (e *Entry) Apply(s State) {
 		s = e.State().Merge(s)
 		e.Deliveries, e.Priority, e.Death = s.Deliveries, s.Priority, s.Death
 		e.Returns, e.Uncounted = s.Returns, s.Uncounted
+		if s.Lag != 0 { // the entry can be a placeholder for a message that replay has yet to find
+			e.Group = max(e.Group, NoKey)
+		}
+		if e.Group != 0 {
+			e.Lag = s.Lag
+		}
 		e.Retried = e.Retried || s.RetryAt != 0
 		if e.Retried {
 			e.Due = s.RetryAt
@@ -116,18 +129,48 @@ const (
 	returnsShift   = 7
 	uncountedShift = 23
 	extensionBits  = 55
+
+	// groupGrade replaces the Grade in a queue with groups, since format 15. Entry.Group then follows
+	// the extension, as 8 little-endian bytes.
+	groupGrade = 1<<(returnsShift-gradeShift) - 1
 )
 
-func (e *Entry) extension() uint64 {
+// extension is the part of an entry that a block stores only where it changes.
+type extension struct{ bits, group uint64 }
+
+func (x extension) appendTo(dst []byte) []byte {
+	if x.group == 0 {
+		return binary.AppendUvarint(dst, x.bits)
+	}
+	dst = binary.AppendUvarint(dst, x.bits|groupGrade<<gradeShift)
+	return binary.LittleEndian.AppendUint64(dst, x.group)
+}
+
+func (r *reader) extension() extension {
+	x := extension{bits: r.uvarint()}
+	if x.bits>>gradeShift&groupGrade != groupGrade {
+		return x
+	}
+	if len(r.src) >= 8 {
+		x.group, r.src = binary.LittleEndian.Uint64(r.src), r.src[8:]
+	}
+	r.bad = r.bad || x.group == 0
+	x.bits &^= groupGrade << gradeShift
+	return x
+}
+
+func (e *Entry) extension() extension {
 	x := uint64(e.Uncounted)<<uncountedShift | uint64(e.Returns)<<returnsShift | uint64(e.Grade)<<gradeShift
 	if e.Retried {
 		x |= 1
 	}
-	return x
+	return extension{x, e.Group}
 }
 
-// setExtension reports whether x is valid for the entry.
-func (e *Entry) setExtension(x uint64) bool {
+// setExtension reports whether the extension is valid for the entry.
+func (e *Entry) setExtension(ext extension) bool {
+	x := ext.bits
+	e.Group = ext.group
 	e.Retried = x&1 == 1
 	e.Grade = uint8(x % (1 << returnsShift) >> gradeShift)
 	e.Returns = uint16(x >> returnsShift)
@@ -140,5 +183,5 @@ func (e *Entry) Downgrade() {
 	if e.Retried {
 		e.Due = 0
 	}
-	e.setExtension(0)
+	e.setExtension(extension{})
 }

@@ -1,15 +1,19 @@
 package queue
 
-// arrives says whether a message that becomes ready now is in transit.
-func (q *Queue) arrives() bool {
-	return q.consumers.takers > 0 && (q.ready.n == 0 || q.transit)
+// arrives reports whether a message of the group is in transit if it becomes ready now.
+func (q *Queue) arrives(group uint64) bool {
+	return q.consumers.takers > 0 && (q.ready.n == 0 || q.transit) && (group == 0 && !q.throttled || q.admits(group))
+}
+
+func (q *Queue) admits(group uint64) bool {
+	return q.allowance() > 0 && (group == 0 || q.ready.groups.admits(group))
 }
 
 // strands lets e go if it no longer has time and, arriving while others are in transit, finds no consumer with room
 // beside them and nothing to wait behind: it would be the head of an empty queue, and die there at once.
 func (q *Queue) strands(e *Entry, now int64, out *Effects) bool {
 	n := uint64(q.ready.n)
-	if !q.expired(e, now) || q.consumers.haveRoom(n+1) || !q.consumers.haveRoom(n) {
+	if !q.expired(e, now) || q.haveRoom(n+1) || !q.haveRoom(n) {
 		return false
 	}
 	reason, _ := q.doom(e, now)
@@ -55,7 +59,7 @@ func (q *Queue) replay(now int64, out *Effects) (dead int) {
 	turn := q.ready.levels.turn
 	for q.ready.n > 0 {
 		all = append(all, *q.head())
-		q.pop()
+		q.pop(false)
 	}
 	q.transit, q.ready.levels.turn = false, turn
 	for i := range all {
@@ -87,7 +91,7 @@ func (q *Queue) noteBeyond(e *Entry) {
 	if q.ready.n == 0 {
 		q.beyond.n, q.beyond.bytes = 0, 0
 	}
-	if !q.consumers.haveRoom(uint64(q.ready.n) + 1) {
+	if !q.haveRoom(uint64(q.ready.n) + 1) {
 		q.beyond.n++
 		q.beyond.bytes += int64(e.Size)
 	}

@@ -74,7 +74,7 @@ func TestCtl(t *testing.T) {
 		{[]string{"browse", "orders", "--count", "1"}, "", "more with --cursor ready.0.1.0"},
 		{[]string{"browse", "orders", "--count", "1", "--cursor", "ready.0.1.0"}, "", "from stdin"},
 		{[]string{"browse", "orders", "--json"}, "", `"sequence":1,"state":"ready"`},
-		{[]string{"browse", "orders", "--state", "gone"}, "", "!state must be ready, unacked, delayed or retained"},
+		{[]string{"browse", "orders", "--state", "gone"}, "", "!state must be ready, unacked, delayed, retrying or retained"},
 		{[]string{"search", "orders", "--body", "std"}, "", "from stdin"},
 		{[]string{"search", "orders", "-H", "n=1", "--older-than", "0s", "--json"}, "", `"payload":"hello"`},
 		{[]string{"search", "orders", "--key", "^order", "--regex", "--json"}, "", `"scanned":2`},

@@ -18,6 +18,7 @@ type subFlags struct {
 	clientFlags
 	count int
 	peek  bool
+	state string
 
 	offset, consumerName string
 	start                fire.Offset // parsed from offset
@@ -51,6 +52,9 @@ A stream keeps its messages. Sub prints only new ones, unless --offset selects a
 			if f.peek && f.offset+f.consumerName != "" {
 				return usagef("--offset and --consumer-name read a stream, which keeps its messages; omit --peek")
 			}
+			if !f.peek && f.state != string(fire.Ready) {
+				return usagef("only ready messages can be consumed; add --peek to print those in the state %s", f.state)
+			}
 			var err error
 			if f.start, err = parseOffset(f.offset); err != nil {
 				return err
@@ -62,6 +66,7 @@ A stream keeps its messages. Sub prints only new ones, unless --offset selects a
 	flags.SortFlags = false
 	flags.IntVarP(&f.count, "count", "n", 0, "stop after this many messages; 0 for no limit")
 	flags.BoolVar(&f.peek, "peek", false, "print ready messages without consuming them")
+	flags.StringVar(&f.state, "state", string(fire.Ready), "with --peek: ready, delayed, retrying, or held if QUEUE names an exchange")
 	flags.BoolVar(&f.asJSON, "json", false, "print one JSON object per line, with properties and headers, for pub --json")
 	flags.StringVar(&f.offset, "offset", "", "start of a stream: first, last, next, a number, an age (1h) or an RFC 3339 time")
 	flags.StringVar(&f.consumerName, "consumer-name", "", "resume a stream after the offset stored under this name, and store it on exit")
@@ -128,7 +133,7 @@ func (f *subFlags) consume(ctx context.Context, t terminal, c *fire.Client, queu
 // look prints the ready messages without taking them from the queue.
 func (f *subFlags) look(ctx context.Context, t terminal, c *fire.Client, queue string) error {
 	n := 0
-	for d, err := range c.Peek(ctx, queue) {
+	for d, err := range c.PeekIn(ctx, queue, fire.MessageState(f.state)) {
 		if err != nil {
 			return err
 		}
@@ -139,8 +144,10 @@ func (f *subFlags) look(ctx context.Context, t terminal, c *fire.Client, queue s
 			break
 		}
 	}
-	if n == 0 {
+	if n == 0 && f.state == string(fire.Ready) {
 		fmt.Fprintf(t.err, "queue '%s' is empty\n", queue)
+	} else if n == 0 {
+		fmt.Fprintf(t.err, "'%s' has no %s messages\n", queue, f.state)
 	}
 	return nil
 }

@@ -7,7 +7,7 @@ import (
 )
 
 func TestGetMarshalsByValue(t *testing.T) {
-	for _, want := range []Get{{}, {RID: 1 << 40, Queue: "q", NoAck: true, Peek: "p", Cursor: "c"}} {
+	for _, want := range []Get{{}, {RID: 1 << 40, Queue: "q", NoAck: true, Peek: "p", Cursor: "c", State: "held"}} {
 		b, err := msgp.MarshalSizer(want).MarshalMsg([]byte{0})
 		if err != nil || len(b)-1 > want.Msgsize() {
 			t.Fatalf("%d bytes, estimated %d: %v", len(b)-1, want.Msgsize(), err)

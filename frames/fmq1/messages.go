@@ -206,7 +206,11 @@ type Get struct {
 	// without the capability finds no queue and removes nothing.
 	Peek   string `msg:"peek,omitempty"`
 	Cursor string `msg:"cursor,omitempty"` // of the previous peek; empty: the head of the queue
+	State  string `msg:"state,omitempty"`  // of the messages of a peek (CapPeekState); empty: ready
 }
+
+// CapPeekState is the capability of Get.State. A server lists it if the client does.
+const CapPeekState = "peek-state"
 
 // CapPeek is the capability of Get.Peek. A server lists it if the client does.
 const CapPeek = "peek"

@@ -56,14 +56,17 @@ func (z Get) MarshalMsg(b []byte) ([]byte, error) {
 	if z.Cursor != "" {
 		b = msgp.AppendString(appendKey(b, at, "cursor"), z.Cursor)
 	}
+	if z.State != "" {
+		b = msgp.AppendString(appendKey(b, at, "state"), z.State)
+	}
 	return b, nil
 }
 
 // Msgsize returns an upper bound of the encoded size.
 func (z Get) Msgsize() int {
-	const keys = len("\x85\xa3rid\xa5queue\xa6no_ack\xa4peek\xa6cursor")
-	return keys + msgp.Uint64Size + msgp.BoolSize + 3*msgp.StringPrefixSize +
-		len(z.Queue) + len(z.Peek) + len(z.Cursor)
+	const keys = len("\x86\xa3rid\xa5queue\xa6no_ack\xa4peek\xa6cursor\xa5state")
+	return keys + msgp.Uint64Size + msgp.BoolSize + 4*msgp.StringPrefixSize +
+		len(z.Queue) + len(z.Peek) + len(z.Cursor) + len(z.State)
 }
 
 // MarshalMsg implements msgp.Marshaler.

@@ -20,6 +20,11 @@ var (
 		ID: "listUnacked", Route: "GET /queues/{vhost}/{queue}/unacked", Access: VHostUser, Added: true, Takes: Columns,
 		Summary: "List unacknowledged messages with their consumers",
 	}
+	ListBlockedGroups = Op[GroupsQuery, api.MessageGroups]{
+		ID: "listBlockedGroups", Route: "GET /queues/{vhost}/{queue}/groups", Access: VHostUser, Added: true,
+		Summary: "List the longest and the oldest blocked message groups", Manual: "../docs/work-queues.md#find-a-blocked-group",
+		Details: "It needs the read permission on the queue.",
+	}
 	GroupDeadLetters = Op[BrowseQuery, api.DeadLetters]{
 		ID: "groupDeadLetters", Route: "GET /queues/{vhost}/{queue}/dead-letters", Access: VHostUser, Added: true,
 		Takes:   Columns,
@@ -59,6 +64,24 @@ var (
 		Takes:   Columns,
 		Summary: "Browse held messages", Manual: "../docs/retries.md#hold-messages-in-the-exchange",
 		Details: "It needs the read permission on the exchange.",
+	}
+	CopyHeld = Op[Transfer, api.Transferred]{
+		ID: "copyHeld", Route: "POST /exchanges/{vhost}/{exchange}/messages/copy", Access: VHostUser, Added: true,
+		Destructive: true, Strict: true,
+		Summary: "Copy held messages to a queue", Manual: "../docs/messages.md#scheduled-messages",
+		Details: "It needs the read permission on the exchange.",
+	}
+	MoveHeld = Op[Transfer, api.Transferred]{
+		ID: "moveHeld", Route: "POST /exchanges/{vhost}/{exchange}/messages/move", Access: VHostUser, Added: true,
+		Destructive: true, Strict: true,
+		Summary: "Move held messages to a queue", Manual: "../docs/messages.md#scheduled-messages",
+		Details: "It needs the read and configure permissions on the exchange.",
+	}
+	DeleteHeld = Op[MessageSelection, api.Transferred]{
+		ID: "deleteHeld", Route: "POST /exchanges/{vhost}/{exchange}/messages/delete", Access: VHostUser, Added: true,
+		Destructive: true, Takes: Erasure, Strict: true,
+		Summary: "Delete selected held messages", Manual: "../docs/messages.md#scheduled-messages",
+		Details: "It needs the read and configure permissions on the exchange.",
 	}
 	PurgeExchange = Op[None, None]{
 		ID: "purgeExchange", Route: "DELETE /exchanges/{vhost}/{exchange}/contents", Access: VHostUser, Added: true,
@@ -109,7 +132,7 @@ type Fetch struct {
 
 // BrowseQuery selects a page of messages.
 type BrowseQuery struct {
-	State    *string     `query:"state" enum:"ready,unacked,delayed,retained,stored"`
+	State    *string     `query:"state" enum:"ready,unacked,delayed,retrying,retained,stored"`
 	Cursor   string      `query:"cursor" doc:"Continues a previous response"`
 	Offset   Raw[string] `query:"offset" doc:"Messages to skip. For a stream: first, last, next, an offset, an age or a time."`
 	Count    int         `query:"count" is:"explicit" default:"100" range:"1,10000" doc:"Maximum number of messages"`
@@ -136,6 +159,11 @@ type UnackedQuery struct {
 	Count int `query:"count" is:"explicit" default:"1000" range:"1,10000" doc:"Maximum number of messages"`
 }
 
+// GroupsQuery bounds a list of message groups.
+type GroupsQuery struct {
+	Count int `query:"count" is:"explicit" default:"10" range:"1,100" doc:"How many of the longest groups, and of the oldest ones"`
+}
+
 // MessageFilter matches the messages that meet all its conditions.
 type MessageFilter struct {
 	Exchange    *string        `json:"exchange"`
@@ -151,8 +179,9 @@ type MessageFilter struct {
 	UseRegex    bool           `json:"use_regex" doc:"Treats all texts except the exchange as regular expressions"`
 }
 
-// MessageSelection picks ready messages. It needs Filter, Sequences or All.
+// MessageSelection picks messages of one state. It needs Filter, Sequences or All.
 type MessageSelection struct {
+	State     string         `json:"state" is:"audited" enum:"ready,delayed,retrying" doc:"The default is ready, and delayed for an exchange. Delayed includes retrying."`
 	Filter    *MessageFilter `json:"filter" is:"nullable secret"`
 	Sequences Raw[[]uint64]  `json:"sequences" is:"nullable audited" doc:"Up to 10,000 sequence numbers"`
 	All       bool           `json:"all" is:"audited"`

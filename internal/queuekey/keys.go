@@ -302,6 +302,44 @@ var All = []*Key{
 		Policy: queues, Noun: "time to keep acknowledged messages", Operator: Cap, Format: dataformat.Trash, Import: Unchecked,
 	},
 
+	// Work queues
+	{
+		Name: "delivery-rate", Value: Value{Kind: Rate}, Feature: WorkQueue,
+		Help:     "Limits the deliveries per second, over all consumers.",
+		Argument: queues, Refusal: `"must be a number of deliveries per second, from 0.00001 to 1000000000"`,
+		Policy: queues, Noun: "delivery rate: use a number from 0.00001 to 1000000000", Merge: LowerWins, Operator: Cap,
+		Format: dataformat.WorkQueues, Import: Unchecked,
+		UI: UI{Label: "Delivery rate (per second)", Badge: "Rate"},
+	},
+	{
+		Name: "delivery-burst", Value: positive, Feature: WorkQueue,
+		Help:     "The deliveries that an idle queue with a delivery rate can make at once.",
+		Argument: queues,
+		Policy:   queues, Noun: "delivery burst", Merge: LowerWins, Operator: Cap,
+		Format: dataformat.WorkQueues, Import: Unchecked,
+	},
+	{
+		Name: "max-unacked", Value: positive, Feature: WorkQueue,
+		Help:     "Limits the unacknowledged messages, over all consumers.",
+		Argument: queues,
+		Policy:   queues, Noun: "maximum of unacknowledged messages", Merge: LowerWins, Operator: Cap,
+		Format: dataformat.WorkQueues, Import: Unchecked,
+		UI: UI{Label: "Max unacked", Badge: "Max unacked"},
+	},
+	{
+		Name: "group-by", Value: Value{Kind: GroupSource}, Feature: WorkQueue,
+		Help:     "Divides the messages into groups by header:NAME, routing-key or group-id. Groups are served in turn.",
+		Argument: queues, Refusal: `"must be header:NAME, routing-key or group-id"`,
+		UI: UI{Label: "Group by", Badge: "Groups"},
+	},
+	{
+		Name: "group-concurrency", Value: positive, Feature: WorkQueue,
+		Help:     "The messages of one group that can be in progress. The default of 1 keeps their order.",
+		Argument: queues,
+		Policy:   queues, Noun: "group concurrency", Merge: LowerWins, Operator: Cap,
+		Format: dataformat.WorkQueues, Import: Unchecked,
+	},
+
 	// The keys of RabbitMQ 4.3, which lacks the backoff and the jitter
 	{
 		Name: "delayed-retry-type", Value: oneOf("all", "failed", "returned", "disabled"), Feature: Retry,

@@ -69,6 +69,7 @@ const (
 	Offloading
 	Retry
 	Federation
+	WorkQueue // delivery limits and message groups
 )
 
 // Check says when the broker validates an argument.
@@ -133,6 +134,21 @@ const (
 	Age           // such as 7D
 	CleanupPolicy // a list of delete and compact
 	Ratio         // from 0 to 1, as a number or as text
+	Rate          // from MinRate to MaxRate, likewise
+	GroupSource   // one of the constants below
+)
+
+// The bounds of a Rate, per second.
+const (
+	MinRate = 0.00001
+	MaxRate = 1e9
+)
+
+// The values of a GroupSource.
+const (
+	GroupByHeader     = "header:" // followed by the header's name
+	GroupByRoutingKey = "routing-key"
+	GroupByID         = "group-id"
 )
 
 // Value is a type with its range.
@@ -243,6 +259,7 @@ func PolicyFormat(definition table.Table, rabbitMQ bool) (format int) {
 		switch k := Named(f.Name); {
 		case k.Feature == Offloading: // setting the policy raises the format instead
 		case k.Format == dataformat.Trash: // likewise, turning the trash on does
+		case k.Feature == WorkQueue: // likewise, setting the policy raises a cluster's version
 		case rabbitMQ && k.Format >= dataformat.RabbitMQ43: // earlier releases keep it as an unknown key
 		default:
 			format = max(format, k.Format)

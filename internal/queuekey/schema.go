@@ -80,6 +80,10 @@ func (v Value) schema(description string) Schema {
 		s = Schema{"type": "string", "pattern": "^0*[1-9][0-9]{0,17}[YMDhms]$"}
 	case CleanupPolicy:
 		s = Schema{"type": "string", "pattern": "^(delete|compact)(, ?(delete|compact))?$"}
+	case Rate:
+		s = Schema{"type": "number", "minimum": MinRate, "maximum": MaxRate}
+	case GroupSource:
+		s = Schema{"type": "string", "pattern": "^(" + GroupByHeader + ".+|" + GroupByRoutingKey + "|" + GroupByID + ")$"}
 	case Ratio:
 		s = Schema{"type": "number", "minimum": 0, "maximum": 1}
 	}

@@ -148,6 +148,14 @@ type Queue struct {
 	ActivePriorities    *int    `json:"messages_active_priorities,omitempty" part:"settings"`
 	DeliveryLimit       any     `json:"delivery_limit,omitempty" part:"settings"` // a number or "unlimited"
 
+	// The settings of a work queue, from its arguments and policies.
+	DeliveryRate     float64 `json:"delivery_rate,omitempty" part:"settings"`
+	DeliveryBurst    int64   `json:"delivery_burst,omitempty" part:"settings"`
+	MaxUnacked       int64   `json:"max_unacked,omitempty" part:"settings"`
+	GroupBy          string  `json:"group_by,omitempty" part:"settings"`
+	GroupConcurrency int64   `json:"group_concurrency,omitempty" part:"settings"`
+	MessageGroups    *int    `json:"message_groups,omitempty" part:"settings"` // with a ready message or a slot in use
+
 	// Only a stream has the next four fields. CommittedOffset is -1 before its first message.
 	Segments        *int    `json:"segments,omitempty"`
 	FirstOffset     *uint64 `json:"first_offset,omitempty"`

@@ -34,10 +34,28 @@ type DeadLetterGroup struct {
 	NewestAt      int64  `json:"newest_at"`
 }
 
+// MessageGroups describes the groups of a queue with x-group-by.
+type MessageGroups struct {
+	Groups          int            `json:"groups"`  // with a ready message or a slot in use
+	Blocked         int            `json:"blocked"` // groups whose ready messages wait for a slot
+	BlockedMessages int            `json:"blocked_messages"`
+	List            []BlockedGroup `json:"list"` // the longest and the oldest blocked groups, in order of length
+}
+
+// BlockedGroup is a group whose ready messages wait for a slot.
+type BlockedGroup struct {
+	Key          string `json:"key"` // empty if its next message has just left or is unreadable
+	Ready        int    `json:"ready"`
+	InProgress   int    `json:"in_progress"`
+	Retrying     int    `json:"retrying"`
+	NextSequence uint64 `json:"next_sequence"`
+	OldestAt     int64  `json:"oldest_at"` // Unix ms at which its next message became ready; 0: unknown
+}
+
 // Browsed is one message as it is in its queue. Ages are in ms, times in Unix ms.
 type Browsed struct {
 	Sequence        uint64         `json:"sequence"` // in a stream, the offset
-	State           string         `json:"state"`    // ready, unacked, delayed, retained, stored
+	State           string         `json:"state"`    // ready, unacked, delayed, retrying, retained, stored
 	Age             *int64         `json:"age"`      // null: not known
 	Exchange        string         `json:"exchange"`
 	RoutingKey      string         `json:"routing_key"`

@@ -5,7 +5,7 @@ import { anchor, badge, button, card, date, facts, fill, h, heading, link, num, 
 import { formDialog } from "./form.js";
 import { findingsFor } from "./health.js";
 import { listPage } from "./list.js";
-import { binder, bindingList, exchangeLink, publisher, tabs } from "./messages.js";
+import { binder, bindingList, browser, exchangeLink, publisher, tabs } from "./messages.js";
 import { previewDialog } from "./preview.js";
 
 const TYPES = ["direct", "fanout", "topic", "headers", "x-consistent-hash", "x-modulus-hash", "x-random", "x-local-random", "x-jms-topic", "x-message-deduplication", "x-delayed-message"];
@@ -78,6 +78,7 @@ function exchange(ctx, vhost, name) {
       name !== "" && to.refresh(signal),
     ]);
     fill(badges, badge(x.type, "Type"), features(x));
+    document.getElementById("tab-held")?.toggleAttribute("hidden", !x.delayed_routing);
     drawRates(flow, x.message_stats, { publish_in: "In", publish_out: "Out" }, 60);
     fill(details, facts([["Vhost", x.vhost], ["Type", x.type], ["Durable", x.durable ? "yes" : "no"], ["Auto-delete", x.auto_delete ? "yes" : "no"], ["Internal", x.internal ? "yes" : "no"], ["Policy", x.policy], ...held(x)]), h("h3", {}, "Arguments"), objectFacts(x.arguments));
   };
@@ -103,6 +104,7 @@ function exchange(ctx, vhost, name) {
         { id: "bindings", title: "Bindings", content: name === "" ? card(null, "Every queue is bound to the default exchange by its name.")
           : [h("h2", {}, "From this exchange"), from.content, h("h2", {}, "To this exchange"), to.content, card("Add binding", binder(ctx, vhost, { from: name }))] },
         { id: "publish", title: "Publish", content: card("Publish a message", publisher(ctx, vhost, name)) },
+        { id: "held", title: "Held messages", load: async () => browser(ctx, vhost, name, { held: true }) },
       ]),
     ],
   };

@@ -47,6 +47,15 @@ const DEEDS = {
   delete: { title: "Delete", done: "deleted", kind: "danger", text: "The messages will be removed from this queue." },
 };
 
+/** The states whose messages have actions. Held messages belong to an exchange. */
+const ACTIONABLE = ["ready", "delayed", "retrying", "held"];
+
+/** @param {string} vhost @param {string} source @param {string} state */
+const messagesPath = (vhost, source, state) => `/${state === "held" ? "exchanges" : "queues"}${path(vhost, source)}/messages`;
+
+/** @param {string} state */
+const apiState = (state) => (state === "held" ? "delayed" : state);
+
 const STEP = 5000; // messages of one request: so often progress is shown, and Stop is heard
 
 /** Waits for ms, or until the signal aborts. @param {number} ms @param {AbortSignal} signal */
@@ -71,12 +80,12 @@ function describeFilter(f) {
 
 // treat asks how, and then treats messages in steps until it is through or the user leaves. picked are sequence numbers;
 // without any, all that fit the filter are meant. then is called when something was done.
-function treat(vhost, queue, name, { picked = [], selection, filter, limit = 1000, rate }, then) {
+function treat(vhost, queue, name, { picked = [], selection, filter, state = "ready", limit = 1000, rate }, then) {
   const deed = DEEDS[name];
   const which = picked.length > 0 ? { sequences: picked, selection } : filter ? { filter } : { all: true };
   const whichText = picked.length > 0 ? (picked.length === 1 ? "Applies to the selected message." : `Applies to the ${num(picked.length)} selected messages.`)
-    : filter ? `Applies to the ready messages of ${queue} with ${describeFilter(filter)}, in delivery order, including those not shown.`
-      : `Applies to all ready messages of ${queue}, in delivery order, up to the maximum.`;
+    : filter ? `Applies to the ${state} messages of ${queue} with ${describeFilter(filter)}, in delivery order, including those not shown.`
+      : `Applies to all ${state} messages of ${queue}, in delivery order, up to the maximum.`;
   /** @param {Transferred} t */
   const gone = (t) => (t.more ? 0 : Math.max(0, picked.length - t.done - t.failed));
   /** @param {Transferred} t */
@@ -130,7 +139,7 @@ function treat(vhost, queue, name, { picked = [], selection, filter, limit = 100
       deed.through && { name: "through_exchange", label: "Republish to the original exchange", type: "checkbox", hint: "Routes by the current bindings instead of directly to the original queue" },
       name !== "delete" && { name: "allow_drops", label: "Allow drops", type: "checkbox", hint: "Continues when a full destination drops messages" },
     ].filter(Boolean),
-    request: (v) => ({ method: "POST", where: `/queues${path(vhost, queue)}/messages/${name}`, body: { limit: picked.length, ...which, ...v, rate: undefined } }),
+    request: (v) => ({ method: "POST", where: `${messagesPath(vhost, queue, state)}/${name}`, body: { limit: picked.length, state: apiState(state), ...which, ...v, rate: undefined } }),
     details: ({ transfer: t }, { rate }) => [
       `${plural(t.done, "message")} will be ${deed.done}.`, t.failed > 0 && `${num(t.failed)} cannot be ${deed.done}:`, ...caveats(t),
       t.done > rate && `That takes about ${duration((1000 * t.done) / rate)}. Keep this dialog open.`,
@@ -162,7 +171,9 @@ export const START_FIELD = { name: "offset", label: "Start at", value: "first", 
 export const KEY_FIELD = { name: "record_key", label: "Record key", hint: "as Kafka consumers see it" };
 
 // browser pages through a queue and searches it, without disturbing it, and treats what is selected or found.
-function browser(ctx, vhost, queue, stream) {
+// With held, queue names an exchange.
+export function browser(ctx, vhost, queue, { stream, held }) {
+  const states = held ? ["held"] : ["ready", "unacked", "delayed", "retrying", "retained"];
   const out = h("div", { class: "messages" });
   const more = h("div", { class: "buttons" });
   const said = h("p", { class: "quiet", "aria-live": "polite" });
@@ -182,7 +193,7 @@ function browser(ctx, vhost, queue, stream) {
     const stale = formState() !== browsedState;
     for (const action of tools.querySelectorAll("button")) action.disabled = stale;
     if (stale) fill(target, "Press Browse to apply the search first.");
-    else fill(target, n > 0 ? `${num(n)} selected` : `none selected: applies to all ${filter ? "matching" : "ready"} messages`);
+    else fill(target, n > 0 ? `${num(n)} selected` : `none selected: applies to all ${filter ? "matching" : last.state} messages`);
   };
   const reload = () => {
     browse(last).catch((e) => fill(said, e.message));
@@ -199,10 +210,10 @@ function browser(ctx, vhost, queue, stream) {
     },
     "Replay group…": (cause) => treat(vhost, queue, "replay", { filter: cause, limit: 1_000_000, rate: 100 }, reload),
   });
-  tools.append(h("label", { class: "inline" }, all, "Select all shown"), target, h("div", { class: "buttons" }, Object.entries(DEEDS).map(([name, deed]) =>
-    h("button", { type: "button", class: `small ${deed.kind ?? ""}`, onclick: () => treat(vhost, queue, name, { picked: picked(), selection, filter }, reload) }, `${deed.title}…`))));
+  tools.append(h("label", { class: "inline" }, all, "Select all shown"), target, h("div", { class: "buttons" }, Object.entries(DEEDS).filter(([name]) => !held || name !== "replay").map(([name, deed]) =>
+    h("button", { type: "button", class: `small ${deed.kind ?? ""}`, onclick: () => treat(vhost, queue, name, { picked: picked(), selection, filter, state: last.state }, reload) }, `${deed.title}…`))));
   const page = async (query, cursor) => {
-    const where = `/queues${path(vhost, queue)}/messages`;
+    const where = messagesPath(vhost, queue, last.state);
     const request = ++requests;
     const b = await get(where, { ...query, cursor });
     if (request !== requests) return; // a later request has replaced it
@@ -211,13 +222,13 @@ function browser(ctx, vhost, queue, stream) {
     looked += b.scanned;
     shown += b.messages.length;
     out.firstChild.append(...b.messages.map((m, index) => {
-      const checkbox = m.state === "ready" && h("input", { type: "checkbox", value: m.sequence, "aria-label": `Select message ${m.sequence}`, onchange: count });
+      const checkbox = ACTIONABLE.includes(m.state) && h("input", { type: "checkbox", value: m.sequence, "aria-label": `Select message ${m.sequence}`, onchange: count });
       if (checkbox) boxes.push(checkbox);
-      return messageRow(vhost, m, { index, checkbox, open: shown === 1, source: { queue, selection }, fetchFull: () => fetchFull(where, { ...query, cursor }, index, m) });
+      return messageRow(vhost, m, { index, checkbox, open: shown === 1, source: held ? undefined : { queue, selection }, fetchFull: () => fetchFull(where, { ...query, cursor }, index, m) });
     }));
     fill(said, shown === 0 && !b.more ? "No matching messages." : `${num(shown)} shown, ${num(looked)} scanned${b.more ? "; more available" : ""}.`);
     fill(more, b.more && button("More", () => page(query, b.cursor).catch((e) => fill(said, e.message))));
-    tools.hidden = query.state !== "ready" || shown === 0;
+    tools.hidden = !ACTIONABLE.includes(query.state) || shown === 0;
     count();
   };
   const browse = async (v) => {
@@ -228,7 +239,7 @@ function browser(ctx, vhost, queue, stream) {
     boxes = [];
     filter = filterOf(v);
     last = v;
-    await page({ ...without(v), header: [v.header, v.header2], header2: undefined, offset: startOf(v.offset?.trim()), use_regex: v.use_regex ? "true" : undefined, truncate: SHOWN });
+    await page({ ...without(v), state: apiState(v.state), header: [v.header, v.header2], header2: undefined, offset: startOf(v.offset?.trim()), use_regex: v.use_regex ? "true" : undefined, truncate: SHOWN });
   };
   const search = async (v) => {
     const state = formState();
@@ -239,7 +250,7 @@ function browser(ctx, vhost, queue, stream) {
     count();
   };
   const el = form([
-    ...(stream ? [START_FIELD, KEY_FIELD] : [{ name: "state", label: "Message state", type: "select", options: ["ready", "unacked", "delayed", "retained"] }]),
+    ...(stream ? [START_FIELD, KEY_FIELD] : [{ name: "state", label: "Message state", type: "select", options: states }]),
     { name: "body", label: "Body contains" },
     { name: "routing_key", label: "Routing key" },
     { name: "header", label: "Header", hint: "name, or name=value" },
@@ -260,10 +271,10 @@ function browser(ctx, vhost, queue, stream) {
   });
   browsedState = formState();
   el.addEventListener("input", count);
-  browse({ count: 20, state: stream ? "stored" : "ready" }).catch((e) => fill(said, e.message));
+  browse({ count: 20, state: stream ? "stored" : states[0] }).catch((e) => fill(said, e.message));
   const note = stream ? "Browsing does not affect consumers or stored offsets."
-    : "Browsing does not change message order, delivery counts or redelivered flags. You can move, copy, replay or delete ready messages.";
-  return [!stream && card("Dead letters", causes.content), card("Browse and search", h("p", { class: "note" }, note), el, said, gaps, !stream && tools, out, more)];
+    : "Browsing does not change message order, delivery counts or redelivered flags. You can move, copy or delete messages that are ready or scheduled.";
+  return [!stream && !held && card("Dead letters", causes.content), card("Browse and search", h("p", { class: "note" }, note), el, said, gaps, !stream && tools, out, more)];
 }
 
 // holders lists who has the messages that are not acknowledged, those first that were delivered first.
@@ -289,7 +300,7 @@ function holders(vhost, queue) {
 }
 
 // messagesOf are the ways to see the messages of a queue.
-export const messagesOf = (ctx, vhost, queue, stream) => [browser(ctx, vhost, queue, stream),
+export const messagesOf = (ctx, vhost, queue, stream) => [browser(ctx, vhost, queue, { stream }),
   !stream && [card("Unacknowledged messages", holders(vhost, queue)), card("Peek or take", reader(ctx, vhost, queue))]];
 
 // reader shows or takes the first messages of a queue. A peek browses, because a requeue would count

@@ -38,6 +38,10 @@ export const POLICY_KEYS = {
   "local-retention-ms": true,
   "trash": true,
   "keep-acknowledged": true,
+  "delivery-rate": true,
+  "delivery-burst": true,
+  "max-unacked": true,
+  "group-concurrency": true,
   "delayed-retry-type": true,
   "delayed-retry-min": true,
   "delayed-retry-max": true,
@@ -66,6 +70,9 @@ export const BADGES = {
   "x-retention-ms": ["Ret", "Retention in ms"],
   "x-local-retention-bytes": ["Local B", "Local retention (bytes)"],
   "x-local-retention-ms": ["Local", "Local retention (ms)"],
+  "x-delivery-rate": ["Rate", "Delivery rate (per second)"],
+  "x-max-unacked": ["Max unacked", "Max unacked"],
+  "x-group-by": ["Groups", "Group by"],
   "x-delayed-retry-type": ["Retry", "Delayed retry"],
 };
 

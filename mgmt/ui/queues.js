@@ -3,6 +3,7 @@ import { get, path, post, put } from "./api.js";
 import { Chart, drawLengths, drawRates, rangeSelect, window } from "./chart.js";
 import { anchor, badge, button, bytes, card, date, duration, facts, fill, h, heading, link, num, objectFacts, plural, rate, table, tile, toast } from "./dom.js";
 import { ask, formDialog, without } from "./form.js";
+import { blockedGroups, workQueueFacts } from "./groups.js";
 import { findingsFor } from "./health.js";
 import { groupsOf } from "./kafka.js";
 import { listPage } from "./list.js";
@@ -151,7 +152,7 @@ function queue(ctx, vhost, name) {
   const tiles = h("div", { class: "tiles" });
   const lengths = new Chart("Messages");
   const flow = new Chart("Rates");
-  const details = h("div", {}), policies = h("div", {}), consumers = card(), clients = h("div", { class: "grid", hidden: true });
+  const details = h("div", {}), policies = h("div", {}), consumers = card(), groups = card(), clients = h("div", { class: "grid", hidden: true });
   let setStream;
   const isStream = new Promise((resolve) => (setStream = resolve));
   const bindings = bindingList(ctx, `${where}/bindings`, "source", "The queue is bound only to the default exchange, with its name as the routing key.");
@@ -192,6 +193,7 @@ function queue(ctx, vhost, name) {
       ["Open Kafka transaction", q.last_stable_offset == null ? null : `Consumers wait at offset ${num(q.last_stable_offset)}`],
       ["Delivery limit", q.delivery_limit],
       ["Delayed retry", q.delayed_retry],
+      ...workQueueFacts(q),
       ["Next delayed message", q.next_delayed_at && date(q.next_delayed_at)],
       ["Last delayed message", q.last_delayed_at && date(q.last_delayed_at)],
       ["Memory", bytes(q.memory)],
@@ -201,7 +203,10 @@ function queue(ctx, vhost, name) {
     fill(policies, facts([["Policy", q.policy ?? "none"], ["Operator policy", q.operator_policy ?? "none"]]), h("h3", {}, "Effective definition"), objectFacts(q.effective_policy_definition));
     consumers.hidden = stream;
     if (!stream) fill(consumers, h("h2", {}, "Consumers"), consumerTable(q.consumer_details));
+    if (q.group_by) fill(groups, h("h2", {}, "Blocked groups"), await blockedGroups(where, signal));
+    groups.hidden = !q.group_by;
   };
+  groups.hidden = true;
 
   const purge = () => previewDialog({
     title: "Purge queue", verb: "Purge", erases: true,
@@ -246,7 +251,7 @@ function queue(ctx, vhost, name) {
         h("div", { class: "buttons" }, retryButton, pauseButton, resumeButton, purgeButton, button("Delete", remove, "danger"))),
       findingsFor(ctx, "queue", name, vhost), tiles,
       tabs(ctx, [
-        { id: "state", title: "State", content: [clients, range, h("div", { class: "grid two" }, lengths.el, flow.el), h("div", { class: "grid two" }, card("Details", details), card("Policies", policies)), consumers] },
+        { id: "state", title: "State", content: [clients, groups, range, h("div", { class: "grid two" }, lengths.el, flow.el), h("div", { class: "grid two" }, card("Details", details), card("Policies", policies)), consumers] },
         { id: "bindings", title: "Bindings", content: [bindings.content, card("Bind to an exchange", binder(ctx, vhost, { to: { kind: "q", name } }))] },
         { id: "publish", title: "Publish", content: card("Publish a message to this queue", publisher(ctx, vhost, "", name)) },
         { id: "messages", title: "Messages", load: async () => messagesOf(ctx, vhost, name, await isStream) },

@@ -55,6 +55,7 @@ func (l *link) login(c *Config) error {
 		Heartbeat: uint32(c.Heartbeat / time.Second), Client: fmq1.AppendTable(nil, info),
 		Caps: []string{
 			"confirms", "credit", "mandatory", fmq1.CapPeek, fmq1.CapStreams, fmq1.CapRelease, fmq1.CapFlowPermits, fmq1.CapStreamID,
+			fmq1.CapPeekState,
 		},
 		MaxDelivery: fmq1.MaxDelivery,
 	}
@@ -98,6 +99,7 @@ func (l *link) login(c *Config) error {
 			l.hasStreams = slices.Contains(w.Caps, fmq1.CapStreams)
 			l.exact = slices.Contains(w.Caps, fmq1.CapAMQPProps)
 			l.canPeek = slices.Contains(w.Caps, fmq1.CapPeek)
+			l.peeksStates = slices.Contains(w.Caps, fmq1.CapPeekState)
 			l.id, l.server = w.ConnID, w.Server.Name+" "+w.Server.Version
 			l.maxFrame, l.heartbeat = w.MaxFrame, time.Duration(w.Heartbeat)*time.Second
 			return nil

@@ -1,6 +1,8 @@
 package amqp
 
 import (
+	"bytes"
+
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/amqp"
 )
@@ -76,6 +78,15 @@ func (ch *channel) queueDeclare(args []byte) {
 		Name: name(m.Queue), Durable: m.Durable, Exclusive: m.Exclusive, AutoDelete: m.AutoDelete,
 		Passive: m.Passive, Args: arguments,
 	})
+	if e == broker.ErrReadWait {
+		again := bytes.Clone(args)
+		ch.s.peer.Later(func() {
+			if ch.bc != nil {
+				ch.queueDeclare(again)
+			}
+		})
+		return
+	}
 	if !ch.ok(e, m.ID()) {
 		return
 	}

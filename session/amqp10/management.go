@@ -54,21 +54,34 @@ func (l *incomingLink) onRequest(m wire.Message) *fault {
 		c.refreshToken(string(body.Data()), func(r response) { out.respond(id, r) })
 		return nil
 	}
+	l.serve(out, id, method, path, body)
+	return nil
+}
+
+func (l *incomingLink) serve(out *outgoingLink, id wire.Value, method, path string, body wire.Value) {
+	c := l.s.c
 	for _, s := range c.sessions { // message counts include what the client has already settled
 		if s.ch != nil {
 			mustSettle(s.ch.Flush())
 		}
 	}
 	r := c.serve(method, path, body)
+	if r.status == statusPostponed {
+		c.d.Later(func() {
+			if l.s.ch != nil {
+				l.serve(out, id, method, path, body)
+			}
+		})
+		return
+	}
 	if r.status == statusUnauthorized { // RabbitMQ's clients expect the session to end
 		l.s.fail(faultf(unauthorizedAccess, "%s", r.body))
-		return nil
+		return
 	}
 	if r.status >= statusBadRequest && r.status != statusNotFound {
 		c.d.Log(slog.LevelWarn, "management request refused", "request", transport.Clip(method+" "+path), "status", r.status, "reason", r.body)
 	}
 	out.respond(id, r)
-	return nil
 }
 
 // respond sends a response once the request's changes are durable.

@@ -13,6 +13,7 @@ import (
 )
 
 const (
+	statusPostponed    = 102 // never sent: the request is repeated
 	statusOK           = 200
 	statusCreated      = 201
 	statusNoContent    = 204
@@ -157,6 +158,9 @@ func (c *connection) declareQueue(name string, body wire.Value) response {
 	}
 	if e == nil {
 		_, e = c.conn.DeclareQueue(&d)
+	}
+	if e == broker.ErrReadWait {
+		return response{status: statusPostponed}
 	}
 	if e != nil {
 		return result(e)

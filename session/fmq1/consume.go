@@ -110,7 +110,7 @@ func (s *Session) getOne(f wire.Frame) {
 	var ok bool
 	var e *broker.Error
 	if m.Peek != "" {
-		ok, e = s.ch.Peek(m.Peek, m.Cursor, s.stagePeek)
+		ok, e = s.ch.PeekIn(m.Peek, m.State, m.Cursor, s.stagePeek)
 	} else {
 		ok, e = s.ch.Get(m.Queue, m.NoAck, s.sendGet)
 	}

@@ -17,7 +17,7 @@ var capabilities = []string{"confirms", "credit", "mandatory", "exchange-binding
 // optionalCapabilities are listed only to a client that lists them.
 var optionalCapabilities = []string{
 	wire.CapPeek, wire.CapStreams, wire.CapUpdateSecret, wire.CapRelease, wire.CapFlowPermits, wire.CapStreamID, wire.CapUTF8,
-	wire.CapAMQPProps,
+	wire.CapAMQPProps, wire.CapPeekState,
 }
 
 // needsUTF8 includes the SDKs from before wire.CapUTF8 that cannot represent other text.

@@ -1,6 +1,8 @@
 package fmq1
 
 import (
+	"bytes"
+
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/frames/table"
@@ -66,6 +68,11 @@ func (s *Session) declareQueue(f wire.Frame) {
 	q, e := s.conn.DeclareQueue(&broker.QueueDeclare{
 		Name: m.Name, Durable: m.Durable, Exclusive: m.Exclusive, AutoDelete: m.AutoDelete, Passive: m.Passive, Args: args,
 	})
+	if e == broker.ErrReadWait {
+		again := wire.Frame{Op: f.Op, Header: bytes.Clone(f.Header)}
+		s.peer.Later(func() { s.frame(again) })
+		return
+	}
 	if !s.failed(m.RID, e) {
 		s.answer(wire.OK{RID: m.RID, Name: q.Name, Messages: uint64(q.Messages), Consumers: uint64(q.Consumers)})
 	}

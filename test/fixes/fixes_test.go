@@ -25,6 +25,7 @@ var scenarios = map[string]func(*rig){
 	"kafka": kafka, "limits": limits, "storage": storage, "bucket": bucket, "cluster": cluster,
 	"trash": droppedToTrash, "full queue": fullQueue, "full exchange": fullExchange, "long stream": longStream,
 	"open segment": openSegment, "small queues": smallQueues, "owner limits": ownerLimits,
+	"blocked group": blockedGroup,
 }
 
 func TestEveryFixWorks(t *testing.T) {
@@ -51,6 +52,13 @@ func pausedQueue(r *rig) {
 	r.shell(`firemq ctl pause-queue --vhost "$1" -- "$2"`, vhost, name)
 	r.resolve("queue-paused")
 	r.contains(r.follow("messages-without-consumer"), "payload")
+}
+
+func blockedGroup(r *rig) {
+	r.startWithQueue(object{"x-group-by": "routing-key"})
+	r.publish("", name, amqp.Publishing{})
+	must.Receive(r, must.Get(r.channel(0).Consume(name, "worker", false, false, false, false, nil))(r))
+	r.contains(r.follow("group-blocked"), "blocked: 1 of 1 group, with 1 ready message")
 }
 
 func deadLetters(r *rig) {

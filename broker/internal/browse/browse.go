@@ -64,13 +64,12 @@ func (b *Browser) selectAll() Selection {
 	return s
 }
 
-// MessageAt returns the ready message at a place, or nil if it has left or is unreadable. The caller
-// gets a reference.
+// MessageAt returns the ready or delayed message at a place, or nil if it has left or is unreadable.
+// The caller gets a reference.
 func (b *Browser) MessageAt(place queue.Place) *message.Message {
 	var m Browsed
 	b.Inspect(func(q *queue.Queue) {
-		before := place
-		before.Key--
+		before := justBefore(place)
 		var found []queue.Entry
 		for more := true; more && len(found) == 0; {
 			more = q.Browse(&before, 1, &found)
@@ -146,10 +145,14 @@ func (b *Browser) nextBatch(from Cursor, list []Browsed) (_ []Browsed, more bool
 	entries := make([]queue.Entry, 0, Batch)
 	b.Inspect(func(q *queue.Queue) {
 		b.requeues = q.Requeues()
-		more = q.Browse(&from.place, Batch, &entries)
+		if from.Stage == StageRetrying {
+			more = q.BrowseRetries(&from.place, Batch, &entries)
+		} else {
+			more = q.Browse(&from.place, Batch, &entries)
+		}
 		for i := range entries {
 			e := &entries[i]
-			list = append(list, describe(e, from.Stage, q.PlaceOf(e, from.Stage == StageDelayed)))
+			list = append(list, describe(e, from.Stage, q.PlaceOf(e, from.Stage.Scheduled())))
 		}
 	})
 	return list, more
@@ -240,12 +243,7 @@ func (b *Browser) locate(m *Browsed) (pos uint64, present bool) {
 		})
 		return pos, present
 	}
-	before := m.place
-	if before.Delayed {
-		before.Seq--
-	} else {
-		before.Key--
-	}
+	before := justBefore(m.place)
 	b.Inspect(func(q *queue.Queue) {
 		var found []queue.Entry
 		if m.Stage == StageRetained {
@@ -260,12 +258,21 @@ func (b *Browser) locate(m *Browsed) (pos uint64, present bool) {
 	return pos, present
 }
 
+func justBefore(p queue.Place) queue.Place {
+	if p.Delayed {
+		p.Seq--
+	} else {
+		p.Key--
+	}
+	return p
+}
+
 // describe copies an entry and retains its message. It runs in a callback of the Source.
 func describe(e *queue.Entry, stage Stage, place queue.Place) Browsed {
 	m := Browsed{
 		Stage: stage, Seq: e.Seq, Msg: e.Msg, Size: int(e.Size), Expiry: e.Expiry, Due: e.Due,
 		Priority: e.Priority, Deliveries: int(e.Requeues()), Redelivered: e.Redelivered,
-		place: place, counted: e.Deliveries, pos: e.Position(),
+		place: place, counted: e.Deliveries, pos: e.Position(), retried: e.Retried,
 	}
 	if m.Msg != nil {
 		m.Msg.Retain(1)

@@ -17,14 +17,19 @@ type Stage uint8
 const (
 	StageReady Stage = iota
 	StageUnacked
-	StageDelayed
+	StageDelayed  // by the publisher, or until a retry
 	StageRetained // dead letters that wait for a retry
 	StageStored   // the messages of a stream
+	StageRetrying // the part of StageDelayed that waits for a retry
 )
 
 var stageNames = [...]string{
 	StageReady: "ready", StageUnacked: "unacked", StageDelayed: "delayed", StageRetained: "retained", StageStored: "stored",
+	StageRetrying: "retrying",
 }
+
+// Scheduled reports whether the messages of the stage wait for a due time.
+func (s Stage) Scheduled() bool { return s == StageDelayed || s == StageRetrying }
 
 // String returns the stage's name in the API.
 func (s Stage) String() string { return stageNames[s] }
@@ -65,7 +70,7 @@ func Before(s Stage) Cursor {
 	if s == StageUnacked || s == StageStored {
 		return Cursor{Stage: s}
 	}
-	return Cursor{Stage: s, place: queue.Before(s == StageDelayed)}
+	return Cursor{Stage: s, place: queue.Before(s.Scheduled())}
 }
 
 // BeforeSequence returns a cursor before all ready messages whose sequence numbers are at least
@@ -115,5 +120,5 @@ func ParseCursor(s string) (c Cursor, err error) {
 	if !ok || e1 != nil || e2 != nil || e3 != nil {
 		return c, bad
 	}
-	return Cursor{stage, queue.Place{Delayed: stage == StageDelayed, Priority: uint8(priority), Key: key, Seq: seq}, selection, streamRoom}, nil
+	return Cursor{stage, queue.Place{Delayed: stage.Scheduled(), Priority: uint8(priority), Key: key, Seq: seq}, selection, streamRoom}, nil
 }

@@ -49,9 +49,12 @@ type Selection struct {
 // SameRun reports whether a sequence number names the same message in both selections.
 func (s Selection) SameRun(other Selection) bool { return s.run == other.run }
 
-// covers reports whether a ready message belongs to the selection. A message that has become due since
+// covers reports whether a message belongs to the selection. A ready message that has become due since
 // has a later rank. So has one that a quorum queue has requeued, which only a copy could handle twice.
 func (s Selection) covers(m *Browsed, action Action) bool {
+	if m.Stage.Scheduled() {
+		return m.Seq < s.end && (!m.retried || s.requeues != 0)
+	}
 	return m.place.Key < s.end || m.Seq < s.end && m.Redelivered && action != Copy
 }
 

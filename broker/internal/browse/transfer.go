@@ -19,11 +19,12 @@ const (
 	Replay // move a dead letter back to its origin
 )
 
-// Transfer is a request to apply an action to ready messages.
+// Transfer is a request to apply an action to ready or scheduled messages, as From selects them.
 type Transfer struct {
 	Browse // Limit counts only the messages for which the action succeeds
 	Deed   Action
 	To     string // the target queue of Copy and Move
+	Held   bool   // Queue names an exchange, whose held messages are the source
 	// Through makes Replay publish to the original exchange with the original routing keys, rather than
 	// directly to the original queue.
 	Through bool
@@ -73,7 +74,7 @@ func (b *Browser) Select(req *Transfer, result *Transferred, x Executor) *base.E
 		return err
 	}
 	result.Page = Page{Next: req.From, More: true, Selection: selection}
-	if req.From.place.Key >= minShifted { // BeforeSequence was given a shifted number
+	if req.From.Stage == StageReady && req.From.place.Key >= minShifted { // BeforeSequence was given a shifted number
 		result.Next = BeforeSequence(b.Numbering.shiftFrom)
 	}
 	err = b.runBatches(req, result, x)

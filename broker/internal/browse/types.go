@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker/internal/base"
+	"github.com/firemq/firemq/broker/internal/inventory"
 	"github.com/firemq/firemq/broker/internal/stream"
 	"github.com/firemq/firemq/broker/internal/streams"
 	"github.com/firemq/firemq/broker/message"
@@ -32,6 +33,7 @@ type Browsed struct {
 
 	place   queue.Place // see Cursor.place
 	counted uint16      // the part of Deliveries that counts toward a delivery limit
+	retried bool
 
 	pos     uint64 // the journal position of its record
 	channel any    // the Source's handle of the Holder's channel
@@ -79,4 +81,24 @@ type Page struct {
 // deliveries.
 func Location(m *Browsed) (place queue.Place, pos uint64, counted uint16) {
 	return m.place, m.pos, m.counted
+}
+
+// StateOf returns the state of a ready or scheduled message in its queue's inventory.
+func StateOf(m *Browsed) inventory.State {
+	switch {
+	case !m.Stage.Scheduled():
+		return inventory.Ready
+	case m.retried:
+		return inventory.Retrying
+	}
+	return inventory.Delayed
+}
+
+// PublishersDue returns the due time for which a message's publisher has asked, while the message waits
+// for it, and otherwise 0. Copies and exports keep this time, but not the wait for a retry.
+func PublishersDue(m *Browsed) int64 {
+	if StateOf(m) != inventory.Delayed {
+		return 0
+	}
+	return m.Due
 }

@@ -38,7 +38,7 @@ type PolicyChange struct {
 
 // PutPolicy returns the content of an OpPutPolicy change.
 func PutPolicy(d PolicyDef) *PolicyChange {
-	native := d.NeedsFormat11() || d.NeedsFormat13()
+	native := d.NeedsFormat11() || d.NeedsFormat13() || d.LimitsDeliveries()
 	return &PolicyChange{
 		Name: d.Name, Operator: d.Operator, Pattern: d.Pattern, ApplyTo: d.ApplyTo, Priority: d.Priority,
 		RabbitMQ: d.RabbitMQSemantics() || native, Native: native, compiled: d.Policy,

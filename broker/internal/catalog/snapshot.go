@@ -85,6 +85,8 @@ type QueueDef struct {
 	Args       table.Table
 	User       string `json:",omitempty"` // the user that declared it; "" if unknown
 	Paused     bool   `json:",omitempty"`
+	// Grouped says that x-group-by applies. Earlier releases stored that argument without an effect.
+	Grouped bool `json:",omitempty"`
 }
 
 // VHostMeta is the metadata of a vhost.

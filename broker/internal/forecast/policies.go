@@ -84,8 +84,29 @@ func (p *Queue) reconfigure(old *catalog.Effective, feeders func() []Source) {
 	if lowered(old.Config.DeliveryLimit, s.Config.DeliveryLimit) {
 		p.Warn(remaining, "For its %s, earlier deliveries count toward the new delivery limit of %d.", s.Config.DeliveryLimit)
 	}
+	if s.Limits.Tighter(old.Limits) {
+		p.warnOfSlowerDeliveries(remaining)
+	}
 	if old.Config.Overflow != queue.DropHead && s.Config.Overflow == queue.DropHead && p.Bounded() {
 		p.receiveRetained(feeders())
+	}
+}
+
+// warnOfSlowerDeliveries reports the settings under which a longer wait loses messages.
+func (p *Queue) warnOfSlowerDeliveries(n int) {
+	cfg := &p.settings.Config
+	sm := p.q.LockState()
+	expires := cfg.MessageTTL != queue.None || sm.Len() > 0 && sm.Oldest().Expiry != 0
+	p.q.UnlockState()
+	if expires {
+		p.Note("Its messages will wait longer, so more of them can expire.")
+	}
+	drops := cfg.Overflow == queue.DropHead && (cfg.MaxLength != queue.None || cfg.MaxBytes != queue.None)
+	if drops {
+		p.Note("It will fill sooner, and then drops its oldest messages.")
+	}
+	if expires || drops {
+		p.Warn(n, "The delivery limits put %s at risk.")
 	}
 }
 

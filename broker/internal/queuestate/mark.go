@@ -90,7 +90,8 @@ type DeliveryLog struct {
 // caller must record it at once.
 func (l *DeliveryLog) CanPostpone(e *queue.Entry) bool {
 	n := len(l.seqs)
-	return e.Requeues() == 0 && (n == 0 || e.Seq > l.seqs[n-1])
+	joined := e.Group != 0 && e.Lag != 0 // Flush would record a state without its Lag
+	return e.Requeues() == 0 && !joined && (n == 0 || e.Seq > l.seqs[n-1])
 }
 
 // Postpone adds a delivery that CanPostpone has accepted.

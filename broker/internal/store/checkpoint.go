@@ -268,7 +268,9 @@ func (r *Replay) adopt(q *Backlog, merge *blockMerge, packed []byte, entries []q
 	for i := range entries {
 		e := &entries[i]
 		unordered = unordered || e.Due != 0 || e.Lag != 0
-		e.Lag = 0
+		if e.Group == 0 { // a group keeps the place at which a delayed message has joined it
+			e.Lag = 0
+		}
 		count, sum = count+1, sum+weight(e.Size)
 		if i+1 == len(entries) || !r.j.SameSegment(e.Pos, entries[i+1].Pos) {
 			q.lost = !r.j.Adopt(e.Pos, count, sum) || q.lost

@@ -72,7 +72,7 @@ func appendPublished(dst []byte, e *queue.Entry) []byte {
 	dst = le.AppendUint64(dst, e.Pos)
 	dst = le.AppendUint32(dst, e.Size)
 	dst = append(dst, e.Priority, e.Grade)
-	return uvarint.Append(dst, uint64(e.Expiry), uint64(e.Due))
+	return uvarint.Append(dst, uint64(e.Expiry), uint64(e.Due), e.Group)
 }
 
 func readPublished(in *uvarint.Reader, e *queue.Entry) {
@@ -82,6 +82,7 @@ func readPublished(in *uvarint.Reader, e *queue.Entry) {
 	in.Rest = b[22:]
 	e.Expiry = int64(in.Next())
 	e.Due = int64(in.Next())
+	e.Group = in.Next()
 }
 
 // applyChanges returns what the changes make of w.entries.
@@ -97,7 +98,7 @@ func (w *workspace) applyChanges(changes []byte, quorum bool) []queue.Entry {
 			w.applySettle(first, first+in.Next())
 		case changeState:
 			seq := in.Next()
-			w.applyState(seq, readMessageState(&in, true))
+			w.applyState(seq, readMessageState(&in, stateJoined))
 		default:
 			w.entries = append(w.entries, queue.Entry{})
 			readPublished(&in, &w.entries[len(w.entries)-1])

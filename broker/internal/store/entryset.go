@@ -60,7 +60,7 @@ func (b *block) beginChange(kind byte) []byte {
 
 // isPlain reports whether a queue would put the entry at the end of its normal level.
 func isPlain(e *queue.Entry) bool {
-	return e.Due == 0 && e.Priority|e.Grade|e.Death == 0 && !e.Retried && hasMessage(e)
+	return e.Due == 0 && e.Priority|e.Grade|e.Death == 0 && !e.Retried && e.Group == 0 && hasMessage(e)
 }
 
 // placeholder returns an entry that holds the state of a message until a copy supplies its record.
@@ -93,7 +93,7 @@ func (s *entrySet) mergeState(seq uint64, state queue.State) {
 		return
 	}
 	b.first = min(b.first, seq)
-	b.changes = appendStateFields(uvarint.Append(b.beginChange(changeState), seq), state, true)
+	b.changes = appendStateFields(uvarint.Append(b.beginChange(changeState), seq), state, stateJoined)
 	s.logged(b, 1, maxChanges)
 }
 

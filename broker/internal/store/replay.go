@@ -22,6 +22,8 @@ type Catalog interface {
 	Unknown(id uint64)
 	// Key returns a message's de-duplication key and the current time in Unix ms.
 	Key(a *message.Attributes, props []byte, by string) (dedup.Key, int64)
+	// Group returns the queue.Entry.Group of a message.
+	Group(a message.Attributes, routingKey, props []byte, by string) uint64
 }
 
 // Replay rebuilds the contents of queues from a checkpoint and the records after it.
@@ -48,6 +50,8 @@ type Backlog struct {
 	// receives all others, and nil for their mark.
 	Trashed func(queue.Entry, *trash.Mark)
 	Deleted bool
+	// GroupBy is the source of the queue's group keys, or "".
+	GroupBy string
 
 	entrySet
 	queue  *queue.Queue
@@ -183,6 +187,9 @@ func (r *Replay) Publish(pos Position, targets []Target, payload []byte, moved b
 			r.work.free(pos, e.Size)
 		} else {
 			q.queue.Prioritize(&e, &m.Attributes)
+			if q.GroupBy != "" {
+				e.Group = r.Group(m.Attributes, m.key, m.props, q.GroupBy)
+			}
 			q.add(&e, kind)
 			if q.dedup.On && (kind == changePublish || kind == changeCopy && q.dedup.Present) {
 				r.replayKey(q, &e, m.Attributes, m.props)

@@ -27,6 +27,8 @@ const (
 	stateBlock    // queue id, a block of entries whose states apply
 
 	_ // trash.StateItem, since data format 13
+
+	stateJoined // since data format 15: the fields of stateExtended, lag
 )
 
 // extended is false while a cluster node cannot read the newer fields of queue.Entry and queue.State.
@@ -66,18 +68,24 @@ func appendMessageState(dst []byte, id messageID, s queue.State, extended bool) 
 	if extended && s.Extended() {
 		kind = stateExtended
 	}
-	return appendStateFields(uvarint.Append(dst, kind, id.queue, id.seq), s, kind == stateExtended)
+	if s.Lag != 0 {
+		kind = stateJoined
+	}
+	return appendStateFields(uvarint.Append(dst, kind, id.queue, id.seq), s, kind)
 }
 
-func appendStateFields(dst []byte, s queue.State, extended bool) []byte {
+func appendStateFields(dst []byte, s queue.State, kind uint64) []byte {
 	dst = uvarint.Append(dst, uint64(s.Deliveries), uint64(s.Priority), uint64(s.Death))
-	if extended {
+	if kind != stateMessage {
 		dst = uvarint.Append(dst, uint64(s.Returns), uint64(s.Uncounted), uint64(s.RetryAt))
+	}
+	if kind == stateJoined {
+		dst = uvarint.Append(dst, uint64(s.Lag))
 	}
 	return dst
 }
 
-func readMessageState(in *uvarint.Reader, extended bool) (s queue.State) {
+func readMessageState(in *uvarint.Reader, kind uint64) (s queue.State) {
 	upTo := func(limit uint64) uint64 {
 		n := in.Next()
 		in.Malformed = in.Malformed || n > limit
@@ -86,10 +94,13 @@ func readMessageState(in *uvarint.Reader, extended bool) (s queue.State) {
 	s.Deliveries = uint16(upTo(math.MaxUint16))
 	s.Priority = uint8(upTo(math.MaxUint8))
 	s.Death = uint8(upTo(uint64(queue.Reasons)))
-	if extended {
+	if kind != stateMessage {
 		s.Returns = uint16(upTo(uint64(s.Deliveries)))
 		s.Uncounted = uint32(upTo(math.MaxUint32))
 		s.RetryAt = int64(upTo(math.MaxInt64))
+	}
+	if kind == stateJoined {
+		s.Lag = uint32(upTo(math.MaxUint32))
 	}
 	return s
 }
@@ -105,9 +116,9 @@ func (r *Replay) State(_ Position, body []byte) error {
 	}
 	for len(in.Rest) > 0 && !in.Malformed {
 		switch kind := in.Next(); kind {
-		case stateMessage, stateExtended:
+		case stateMessage, stateExtended, stateJoined:
 			q, seq := r.backlogs[in.Next()], in.Next()
-			s := readMessageState(&in, kind == stateExtended)
+			s := readMessageState(&in, kind)
 			if in.Malformed {
 				return errStateRecord
 			}

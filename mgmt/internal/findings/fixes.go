@@ -30,6 +30,7 @@ var (
 	deletePolicy      = firemq("ctl delete-policy")
 	importDefinitions = firemq("ctl import")
 	listBindings      = firemq("ctl list bindings")
+	listBlockedGroups = firemq("ctl blocked-groups")
 	listConnections   = firemq("ctl list connections")
 	listConsumers     = firemq("ctl list consumers")
 	listKafkaACLs     = firemq("ctl list kafka-acls")

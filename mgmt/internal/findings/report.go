@@ -11,6 +11,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/policy"
+	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/internal/usage"
@@ -355,6 +356,8 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 		found("messages-without-consumer", "The queue has messages and no consumer.", waits,
 			`Start a consumer, or inspect the messages with "%s" and purge the queue if they are not needed.`,
 			browse.in(v.VHost, v.Name))
+	case c.Restraint != queue.Unrestrained && c.Full+c.Closed < v.QueueCounts.Consumers:
+		d.restrained(q, v, c.Restraint, waits, found)
 	case by.Delivered > 0 && growing && progress.Idle <= window:
 		found("consumers-too-slow", "The queue is growing because its consumers are slower than its publishers.",
 			fmt.Sprintf("%s In %s, %d messages were published and %d delivered.", waits, lasted(window), by.Published, by.Delivered),

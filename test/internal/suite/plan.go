@@ -95,6 +95,7 @@ var rules = []rule{
 	{"clients", "test/mqttstomp", "InteropFireMQ"},
 	{"clients", "test/stream", "InteropJavaClient"},
 	{"clients", "test/kafka", "InteropClients"},
+	{"clients", "test/workqueue", "InteropTutorial"},
 
 	{"sdks", "test/compat", "Python* TypeScript* Documents"},
 	{"sdks", "test/conformance", "Go InteropPython TypeScript* BrokenDrivers Usage"},
@@ -113,6 +114,7 @@ var rules = []rule{
 
 	{"upgrade", "test/kafka", "RollingUpgrade"},
 	{"upgrade", "test/quota", "RollingUpgrade"},
+	{"upgrade", "test/workqueue", "RollingUpgrade"},
 	{"upgrade", "test/qualify", "QualifyAsRoot"},
 
 	{"peers", "test/amqp10", "InteropRabbitMQ"},
@@ -137,6 +139,7 @@ var rules = []rule{
 	{"more-clients", "test/kafka", "Interop*"},
 	{"more-clients", "test/mqttstomp", "Interop*"},
 	{"more-clients", "test/stream", "Interop*"},
+	{"more-clients", "test/workqueue", "Interop*"},
 }
 
 // corePackages carry a message from a socket to the disk and back. Each includes those below it.

@@ -267,14 +267,20 @@ func baseURL(u *url.URL) string {
 	return u.Scheme + "://" + u.Host + strings.TrimSuffix(u.EscapedPath(), "/")
 }
 
+// briefError prints only the cause of a network error, which callers can still inspect.
+type briefError struct{ error }
+
+func (e briefError) Error() string { return cli.Cause(e.error) }
+func (e briefError) Unwrap() error { return e.error }
+
 // explain adds the fix to an error of the client.
 func (x *ctl) explain(err error, call ops.Call) error {
 	if errors.Is(err, apiclient.ErrInvalidURL) {
 		return usagef("--url %s: %s", x.url, err)
 	}
 	if u, ok := errors.AsType[*apiclient.Unreachable](err); ok && u.Socket {
-		return fmt.Errorf("cannot use %s: %s; check that the broker is running and that you own its data directory",
-			adminsock.Path(x.client.Data), cli.Cause(u.Err))
+		return fmt.Errorf("cannot use %s: %w; check that the broker is running and that you own its data directory",
+			adminsock.Path(x.client.Data), briefError{u.Err})
 	} else if ok {
 		return unreached(x.base, u.Err)
 	}

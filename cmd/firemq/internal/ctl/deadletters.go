@@ -93,13 +93,15 @@ func (d *deadLetters) add(page *api.DeadLetters) {
 	}
 }
 
-func (x *ctl) printDeadLetters(d *deadLetters) error {
-	since := func(at int64) string {
-		if at == 0 {
-			return "?"
-		}
-		return age(max(time.Now().UnixMilli()-at, 0))
+// ageAt formats the time since a moment in Unix ms, which is 0 if unknown.
+func ageAt(at int64) string {
+	if at == 0 {
+		return "?"
 	}
+	return age(max(time.Now().UnixMilli()-at, 0))
+}
+
+func (x *ctl) printDeadLetters(d *deadLetters) error {
 	w := tabwriter.NewWriter(x.t.out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "SOURCE QUEUE\tREASON\tMESSAGES\tOLDEST\tNEWEST")
 	for _, g := range d.Groups {
@@ -107,7 +109,7 @@ func (x *ctl) printDeadLetters(d *deadLetters) error {
 		if g.SourceMissing {
 			source += " (missing)"
 		}
-		fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\n", source, printable(g.Reason), g.Messages, since(g.OldestAt), since(g.NewestAt))
+		fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\n", source, printable(g.Reason), g.Messages, ageAt(g.OldestAt), ageAt(g.NewestAt))
 	}
 	if d.Omitted > 0 {
 		fmt.Fprintf(w, "not listed: %s beyond the first %d groups; add a filter\n", count(d.Omitted, "dead letter"), maxGroups)

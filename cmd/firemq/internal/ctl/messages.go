@@ -90,11 +90,14 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 	)
 	b := &browser{ctl: x}
 	look := func(queue string, q ops.BrowseQuery) error {
-		q.State = &state
+		op := &ops.BrowseExchange
+		if state != heldState {
+			op, q.State = &ops.BrowseQueue, &state
+		}
 		if offset != "" {
 			q.Offset = ops.Set(offset)
 		}
-		atEnd, err := b.print(q, func(q ops.BrowseQuery) ops.Call { return ops.BrowseQueue.With(q, x.vhost, queue) })
+		atEnd, err := b.print(q, func(q ops.BrowseQuery) ops.Call { return op.With(q, x.vhost, queue) })
 		if atEnd && state == "ready" {
 			return x.mentionRetained(queue)
 		}
@@ -103,7 +106,7 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 	common := func(c *cobra.Command) *cobra.Command {
 		b.flags(c)
 		f := c.Flags()
-		f.StringVar(&state, "state", "ready", "message state: ready, unacked, delayed or retained")
+		f.StringVar(&state, "state", "ready", "message state: ready, unacked, delayed, retrying, retained, or held if QUEUE names an exchange")
 		f.StringVar(&offset, "offset", "", "`start` of a stream: first, last, an offset, an age such as 1h or an RFC 3339 time; in a queue, the number of messages to skip")
 		return c
 	}
@@ -148,7 +151,7 @@ func (x *ctl) browseVerbs() []*cobra.Command {
 		return w.Flush()
 	})
 	unacked.Flags().IntVar(&count, "count", 100, "maximum number of messages")
-	return []*cobra.Command{browse, search, unacked, x.deadLettersVerb()}
+	return []*cobra.Command{browse, search, unacked, x.deadLettersVerb(), x.blockedGroupsVerb()}
 }
 
 // age is ms for people.

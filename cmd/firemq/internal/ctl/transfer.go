@@ -19,6 +19,9 @@ import (
 // transferBatch is the number of messages per request.
 const transferBatch = 10_000
 
+// heldState is the --state that makes a verb read an exchange instead of a queue.
+const heldState = "held"
+
 var errTransferInterrupted = errors.New("interrupted")
 
 // transfer is a verb that copies, moves, deletes, replays or restores messages.
@@ -28,7 +31,7 @@ type transfer struct {
 
 	filter                   pick
 	sequences                []int64
-	selection                string
+	selection, state         string
 	all, through, allowDrops bool
 	limit, rate              int
 	given                    func(flag string) bool
@@ -49,7 +52,9 @@ func (x *ctl) transferVerbs() []*cobra.Command {
 
 func (x *ctl) transferVerb(action, participle, use, short string) *cobra.Command {
 	v := &transfer{ctl: x, action: action, participle: participle, limit: 1_000_000}
-	return v.command(use, short)
+	c := v.command(use, short)
+	c.Flags().StringVar(&v.state, "state", "ready", "message state: ready, delayed, retrying, or held if QUEUE names an exchange")
+	return c
 }
 
 func (v *transfer) command(use, short string) *cobra.Command {
@@ -123,6 +128,10 @@ func (v *transfer) body() (*ops.MessageSelection, error) {
 		return nil, usagef("--selection is empty: pass the token from --dry-run or browse --json")
 	case changed("rate") && v.rate < 1:
 		return nil, usagef("--rate must be at least 1 message per second; omit it for no limit")
+	case v.state == heldState && v.action == "replay":
+		return nil, usagef("an exchange holds no dead letters; use move --state held")
+	case !v.restores() && !slices.Contains([]string{"ready", "delayed", "retrying", heldState}, v.state):
+		return nil, usagef("--state must be ready, delayed, retrying or held")
 	case v.all, v.action == "restore":
 	case filter == nil && len(v.sequences) == 0:
 		return nil, usagef("select messages with --all, --sequence or a filter such as --body: see %s --help", v.c.CommandPath())
@@ -131,6 +140,9 @@ func (v *transfer) body() (*ops.MessageSelection, error) {
 		fmt.Fprintln(v.t.err, "warning: --exchange is empty, which selects the default exchange; write amq.default if that is intended")
 	}
 	body := &ops.MessageSelection{All: v.all, Limit: v.limit, Filter: filter}
+	if v.state != "ready" && v.state != heldState {
+		body.State = v.state
+	}
 	if len(v.sequences) > 0 {
 		body.Sequences = ops.SetAs[[]uint64](v.sequences)
 	}
@@ -145,10 +157,13 @@ func (v *transfer) request(args []string, body ops.MessageSelection) ops.Call {
 	if v.given("allow-drops") { // the broker has the default
 		allowDrops = &v.allowDrops
 	}
-	op := &ops.CopyMessages
+	op, move, remove := &ops.CopyMessages, &ops.MoveMessages, &ops.DeleteMessages
+	if v.state == heldState {
+		op, move, remove = &ops.CopyHeld, &ops.MoveHeld, &ops.DeleteHeld
+	}
 	switch v.action {
 	case "delete":
-		return ops.DeleteMessages.With(body, v.vhost, args[0])
+		return remove.With(body, v.vhost, args[0])
 	case "replay":
 		return ops.ReplayMessages.With(ops.Replay{MessageSelection: body, ThroughExchange: v.through, AllowDrops: allowDrops}, v.vhost, args[0])
 	case "restore":
@@ -160,7 +175,7 @@ func (v *transfer) request(args []string, body ops.MessageSelection) ops.Call {
 	case "restore-vhost":
 		return ops.RestoreVHost.With(ops.DeletedVHost{ID: v.entries.ID}, args[0])
 	case "move":
-		op = &ops.MoveMessages
+		op = move
 	}
 	return op.With(ops.Transfer{MessageSelection: body, To: args[1], AllowDrops: allowDrops}, v.vhost, args[0])
 }
@@ -240,6 +255,8 @@ func (v *transfer) warnOfMissing(r *api.Transferred) {
 		what := "ready message; firemq ctl unacked lists the messages that consumers hold"
 		if v.restores() {
 			what = "message in the trash"
+		} else if v.state != "ready" {
+			what = v.state + " message; it may have become due"
 		}
 		fmt.Fprintf(v.t.err, "warning: %d of %s matched no %s\n", missing, count(wanted, "sequence number"), what)
 	}

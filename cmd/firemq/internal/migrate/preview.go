@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/internal/jsonobject"
@@ -101,11 +102,26 @@ func (m *migration) previewMoves(ctx context.Context) error {
 		if f.Expires != moves.None {
 			m.note("%s is deleted once it is unused for %d ms; the command renews it while it runs", q, f.Expires)
 		}
+		m.noteWorkQueue(q)
 		if f.Deduplicates {
 			m.note("%s deduplicates messages; the move bypasses that, so all of them arrive", q)
 		}
 	}
 	return nil
+}
+
+// noteWorkQueue describes the source's limits, which apply to a move as to any consumer.
+func (m *migration) noteWorkQueue(q *migratedQueue) {
+	if limits := q.settings.Limits; limits.Rate > 0 {
+		m.warn("%s has a delivery-rate of %g on the source, so its move takes at least %s; remove a policy's rate there first",
+			q, limits.Rate, limits.TimeFor(q.left).Round(time.Second))
+	}
+	if n := q.settings.Limits.MaxUnacked; n > 0 {
+		m.note("%s has a max-unacked of %d on the source, which can slow its move", q, n)
+	}
+	if q.settings.GroupBy != "" {
+		m.note("%s has message groups; the move keeps their order, and a group that waits for a retry moves after it", q)
+	}
 }
 
 // forecast asks the destination about the ready messages of queues. document is nil, or the

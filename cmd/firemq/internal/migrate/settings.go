@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -88,8 +89,21 @@ func (s *migrationSource) settingsOf(q sourceQueue) (sourceSettings, error) {
 	target := policy.Target(own.Type)
 	user, userErr := policy.Select(s.policies[policyScope{q.VHost, false}], target, q.Name, s.overview.isFireMQ())
 	operator, operatorErr := policy.Select(s.policies[policyScope{q.VHost, true}], target, q.Name, s.overview.isFireMQ())
+	if s.overview.isFireMQ() {
+		addWorkQueueKeys(&own, declared)
+	}
 	settings := sourceSettings{own.With(policy.Effective(user, operator)), arguments, own.Config.MessageTTL}
 	return settings, errors.Join(userErr, operatorErr)
+}
+
+// addWorkQueueKeys skips invalid arguments, which an earlier release has stored without using them.
+func addWorkQueueKeys(own *policy.Settings, declared map[string]any) {
+	keys := maps.Clone(declared)
+	maps.DeleteFunc(keys, func(name string, _ any) bool { return queuekey.OfArgument(name).Feature != queuekey.WorkQueue })
+	args, _ := table.FromMap(keys)
+	if parsed, invalid := policy.Parse(args, policy.Properties{Durable: true}, ""); invalid == nil {
+		own.Limits, own.GroupBy = parsed.Limits, parsed.GroupBy
+	}
 }
 
 // queueStatistics can be seconds old on RabbitMQ.

@@ -1,0 +1,132 @@
+package workqueue
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/firemq/firemq/internal/harness"
+	"github.com/firemq/firemq/internal/must"
+	fire "github.com/firemq/firemq/sdk/go"
+	"github.com/firemq/firemq/test/internal/brokertest"
+)
+
+// Each client publishes these messages to its queue, and processes them with six workers. A worker
+// prints "KEY NUMBER" before it acknowledges. At the number gateAt, it first waits for the file $GATE.
+const (
+	keyCount = 4
+	perKey   = 30
+	gateAt   = 15
+)
+
+func TestInteropClientsKeepOrderAcrossFailover(t *testing.T) {
+	python := brokertest.Need(t, ".cache", "venv", "bin", "python")
+	jars := filepath.Dir(brokertest.Need(t, ".cache", "java-jms", ".installed"))
+	cluster := brokertest.StartCluster(t, brokertest.Options{})
+	node, gate := cluster.Followers(t)[0], filepath.Join(t.TempDir(), "gate")
+	declare(t, node, "jms", arguments{"x-group-by": "group-id", "x-queue-type": "quorum", "x-delivery-rate": 200})
+	environment := []string{"AMQP_URL=" + node.AMQPURL, "GATE=" + gate, "C_FORCE_ROOT=1"}
+	lines := map[string]<-chan string{
+		"pika":   startProgram(t, environment, python, "workers.py", "pika"),
+		"celery": startProgram(t, environment, python, "workers.py", "celery"),
+		"jms":    startProgram(t, environment, "java", "-XX:TieredStopAtLevel=1", "-cp", jars+"/*", "Workers.java"),
+		"go":     startGoWorkers(t, node, gate),
+	}
+	seen := map[string]progress{"pika": {}, "celery": {}, "jms": {}, "go": {}}
+	awaitAll := func(each int) {
+		for client, p := range seen {
+			t.Log("waiting for", client)
+			for !p.reached(keyCount, each) {
+				p.add(t, must.Receive(t, lines[client]))
+			}
+		}
+	}
+	awaitAll(gateAt)
+	for queue := range lines {
+		await(t, node, queue, func(s queueState) bool { return s.Unacked == keyCount && s.Messages == keyCount*(perKey-gateAt) })
+	}
+	leader := cluster.Leader(t)
+	leader.Kill()
+	cluster.Without(leader).Leader(t)
+	must.Succeed(t, os.WriteFile(gate, nil, 0o600))
+	awaitAll(perKey)
+}
+
+func startProgram(t *testing.T, environment []string, args ...string) <-chan string {
+	var log bytes.Buffer
+	cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
+	cmd.Env, cmd.Stderr, cmd.SysProcAttr = append(os.Environ(), environment...), &log, harness.DieWithParent(syscall.SIGKILL)
+	cmd.WaitDelay = time.Second
+	output := bufio.NewScanner(must.Get(cmd.StdoutPipe())(t))
+	must.Succeed(t, cmd.Start())
+	t.Cleanup(func() {
+		cmd.Wait()
+		if t.Failed() {
+			t.Logf("%s:\n%.3000s", args, &log)
+		}
+	})
+	lines := make(chan string, 10*keyCount*perKey)
+	go func() {
+		for output.Scan() {
+			lines <- output.Text()
+		}
+	}()
+	return lines
+}
+
+func startGoWorkers(t *testing.T, node *brokertest.Broker, gate string) <-chan string {
+	client, ctx := dialFire(t, node), t.Context()
+	must.Get(client.DeclareQueue(ctx, "go", fire.QueueOptions{Args: byCustomer}))(t)
+	must.Succeed(t, fill(ctx, client, "go", keyCount*perKey, func(i int) (string, []byte) {
+		return fmt.Sprint(i / perKey), fmt.Append(nil, i/perKey, i%perKey)
+	}))
+	lines := make(chan string, 10*keyCount*perKey)
+	for range 6 {
+		sub := must.Get(client.Subscribe(ctx, "go", fire.SubscribeOptions{Prefetch: 1}))(t)
+		go sub.Handle(ctx, func(d *fire.Delivery) error {
+			for strings.HasSuffix(string(d.Body), fmt.Sprint(" ", gateAt)) && !exists(gate) && ctx.Err() == nil {
+				time.Sleep(20 * time.Millisecond) // as the other clients do
+			}
+			time.Sleep(time.Duration(d.Tag*7%10) * time.Millisecond) // jobs take different times
+			lines <- string(d.Body)
+			return d.Ack()
+		})
+	}
+	return lines
+}
+
+func exists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+// The commands of the tutorial print what its text blocks show.
+func TestInteropTutorial(t *testing.T) {
+	python := brokertest.Need(t, ".cache", "venv", "bin", "python")
+	b, bin := start(t), t.TempDir()
+	must.Succeed(t, os.Symlink(brokertest.Binary(t), filepath.Join(bin, "firemq")))
+	page := string(must.Get(os.ReadFile(filepath.Join(brokertest.Root(), "docs", "tutorials.md")))(t))
+	_, section, _ := strings.Cut(page, "Order, fairness and a rate limit\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	steps := regexp.MustCompile("(?s)```sh\n(.*?)```(?:\n\n```text\n(.*?)```)?").FindAllStringSubmatch(section, -1)
+	if len(steps) != 5 {
+		t.Fatalf("the tutorial has %d steps", len(steps))
+	}
+	for _, step := range steps {
+		cmd := exec.CommandContext(t.Context(), "sh", "-ec", step[1])
+		cmd.Dir = brokertest.Root()
+		cmd.Env = append(os.Environ(), "PATH="+strings.Join([]string{bin, filepath.Dir(python), os.Getenv("PATH")}, ":"),
+			"AMQP_URL="+b.AMQPURL, "FIREMQ_URL="+b.FireURL, "FIREMQ_HTTP_URL="+b.API.URL)
+		if out, err := cmd.CombinedOutput(); err != nil || step[2] != "" && string(out) != step[2] {
+			t.Errorf("%s: %v, printed\n%s\nwant\n%s", step[1], err, out, step[2])
+		}
+	}
+}
