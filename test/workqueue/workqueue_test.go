@@ -71,7 +71,7 @@ func TestMaxUnackedCoversAllProtocols(t *testing.T) {
 
 func TestMigrationKeepsTheOrderOfGroups(t *testing.T) {
 	from, to := start(t), start(t)
-	declare(t, from, "q", arguments{"x-group-by": "header:customer", "x-delivery-rate": 5000})
+	declare(t, from, "q", arguments{"x-group-by": "header:customer", "x-delivery-rate": 5000, "x-max-unacked": 2})
 	const keys, total = 3, 300
 	must.Succeed(t, fill(t.Context(), dialFire(t, from), "q", total, func(i int) (string, []byte) {
 		return fmt.Sprint(i % keys), fmt.Append(nil, i%keys, i/keys)

@@ -59,6 +59,9 @@ func (e *ending) record(failure error, finished bool) {
 // Each acknowledgement allows another delivery. The consumer therefore withholds those that would
 // request too many. Once it withholds as many as its prefetch count, no delivery is on its way, and it
 // can be cancelled without a requeue. A new consumer requests the rest.
+//
+// Only RabbitMQ requeues at a cancellation. FireMQ is not waited for, because a queue's groups or its
+// max-unacked can stop the deliveries below the prefetch count.
 type passConsumer struct {
 	*consumer
 	ending
@@ -101,7 +104,7 @@ func (c *passConsumer) step(_ context.Context, t *transfer, _ bool) error {
 		c.withheld = 0
 		c.SendAcks()
 		c.subscribe(c.tag, c.wanted())
-	case c.withheld >= c.prefetch || c.givesUp(t):
+	case c.withheld >= c.prefetch || c.withheld > 0 && !c.IsRabbitMQ || c.givesUp(t):
 		c.prefetch = 0
 		c.Cancel(c.tag)
 	}

@@ -114,7 +114,7 @@ func (m *migration) previewMoves(ctx context.Context) error {
 func (m *migration) noteWorkQueue(q *migratedQueue) {
 	if limits := q.settings.Limits; limits.Rate > 0 {
 		m.warn("%s has a delivery-rate of %g on the source, so its move takes at least %s; remove a policy's rate there first",
-			q, limits.Rate, limits.TimeFor(q.left).Round(time.Second))
+			q, limits.Rate, limits.TimeFor(q.left).Truncate(time.Millisecond))
 	}
 	if n := q.settings.Limits.MaxUnacked; n > 0 {
 		m.note("%s has a max-unacked of %d on the source, which can slow its move", q, n)
