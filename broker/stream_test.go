@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"bytes"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -320,5 +321,27 @@ func TestStopWithManyStreamsNeedsFewSyncs(t *testing.T) {
 	files, _ := n.disk.List(StreamDir)
 	if queues := n.b.queuesByID(); len(files) > 0 || len(queues) > 0 {
 		t.Errorf("the deleted streams left %d files and %d queues", len(files), len(queues))
+	}
+}
+
+func TestTornCommitLeavesNoMessageOnlyInAQueue(t *testing.T) {
+	n := newTestNode(t)
+	n.classic("q")
+	n.classic("s", streamType)
+	for _, name := range []string{"q", "s"} {
+		n.ok(n.BindQueue(name, "amq.fanout", "", nil))
+	}
+	n.save()
+	n.withHeaders("amq.fanout", "", "a", nil, false)
+	n.commit()
+	image := n.disk.Synced()
+	segment := must.Get(image.OpenWrite(testDir + "/0000000001.seg"))(t)
+	content := make([]byte, 64<<10)
+	segment.ReadAt(content, 0)
+	must.Get(segment.WriteAt([]byte{0}, int64(len(bytes.TrimRight(content, "\x00"))-1)))(t) // in the last record
+	n.restartOn(image)
+	n.expectCounts("q", 0, 0)
+	if got := n.replay("s"); got != "a" {
+		t.Errorf("the stream has %q", got)
 	}
 }

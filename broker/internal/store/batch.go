@@ -32,6 +32,8 @@ type Batch struct {
 	// HasKeys keeps the publishes until the next checkpoint, because their de-duplication keys
 	// outlive the messages.
 	HasKeys bool
+	// FollowsStreams says that streams have received some of the publishes too.
+	FollowsStreams bool
 	// Acked marks settlements that come from acks. Alone, they do not start a commit at once.
 	Acked bool
 	// AckAge is the time for which those acks may have waited in the socket.
@@ -95,7 +97,8 @@ func (b *Batch) SetState(id, seq uint64, s queue.State) {
 // Append writes the batch and returns the position of its last record, or 0 if it is empty.
 func (s *Store) Append(b *Batch) (last Position) {
 	atomic, hasKeys, acked, ackAge := b.Atomic, b.HasKeys, b.Acked, b.AckAge
-	b.Atomic, b.HasKeys, b.Acked, b.AckAge = false, false, false, 0
+	followsStreams := b.FollowsStreams
+	b.Atomic, b.HasKeys, b.FollowsStreams, b.Acked, b.AckAge = false, false, false, false, 0
 	if !b.HasPublishes() && len(b.settled)+len(b.states)+len(b.markers)+b.marks.Len() == 0 {
 		return 0
 	}
@@ -113,6 +116,11 @@ func (s *Store) Append(b *Batch) (last Position) {
 	}
 	var head [maxHeadSize]byte
 	j.Lock()
+	if followsStreams && len(publishes) > 0 && s.streams != nil {
+		// Stream records otherwise end the commit. A crash keeps a prefix of it, and must not leave a
+		// message in a queue that its stream lacks.
+		streamJournal{s}.Seal()
+	}
 	for _, p := range publishes {
 		last = j.Reserve(&b.fill, p.targets, weight(uint32(len(p.msg.Body()))), encodeHead(&head, p.msg), p.msg.Buf())
 		p.msg.SetPosition(last)
