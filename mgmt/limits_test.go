@@ -87,6 +87,19 @@ func TestAddedLimitsSurviveExportsAndReplacements(t *testing.T) {
 	c.responds("GET /user-limits", nil, 200, `{"max-connections":3,"max-publish-rate":5}`)
 }
 
+func TestExportAboveAnObjectLimitLoads(t *testing.T) {
+	from, to := start(t), start(t)
+	from.want(201, "PUT", "/vhosts/v", object{})
+	from.want(201, "PUT", "/exchanges/v/x", object{"type": "direct", "durable": true})
+	from.want(201, "POST", "/bindings/v/e/amq.topic/e/x", object{})
+	for _, limit := range []string{"max-exchanges", "max-bindings"} {
+		from.want(204, "PUT", "/vhost-limits/v/"+limit, object{"value": 0})
+	}
+	to.want(204, "POST", "/definitions", get[object](from, "/definitions"))
+	to.responds("GET /exchanges/v/x/bindings/destination", nil, 200, "amq.topic")
+	to.responds("GET /vhost-limits/v", nil, 200, `{"max-bindings":0,"max-exchanges":0}`)
+}
+
 func TestImportChecksObjectLimitsFirst(t *testing.T) {
 	const document = `{"limits":{"max-exchanges":%d,"max-bindings":%d},"exchanges":[{"name":"x"},{"name":"x"}],"queues":[{"name":"q"}],
 		"bindings":[{"source":"x","destination":"q"},{"source":"x","destination":"q"},{"source":"x","destination":"absent"},

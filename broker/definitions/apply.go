@@ -50,6 +50,10 @@ func (m *importer) apply(policies *broker.PolicyUpdate, r *broker.Review) error 
 			errs = append(errs, e)
 		}
 	}
+	interim := make(map[string]broker.Limits, len(m.limits))
+	for v := range m.limits {
+		interim[v] = m.limitsWhileDeclaring(v)
+	}
 	for _, v := range slices.Sorted(maps.Keys(m.newVHosts)) {
 		m.b.AddVHost(v)
 		refused(m.b.ChangeVHostMeta(v, func(old *broker.VHostMeta) {
@@ -72,10 +76,15 @@ func (m *importer) apply(policies *broker.PolicyUpdate, r *broker.Review) error 
 	}
 	refused(policies.Commit())
 	for _, v := range slices.Sorted(maps.Keys(m.limits)) {
-		refused(m.b.ReplaceVHostLimits(v, m.limits[v]))
+		refused(m.b.ReplaceVHostLimits(v, interim[v]))
 	}
 	for _, v := range m.touched() {
 		note(m.declare(v))
+	}
+	for v, limits := range m.limits {
+		if len(limits) > len(interim[v]) {
+			refused(m.b.ReplaceVHostLimits(v, limits))
+		}
 	}
 	policies.Apply()            // after the declarations, which may include a dead-letter queue
 	for _, p := range m.links { // last, or they would declare their queues without arguments

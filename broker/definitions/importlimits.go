@@ -39,6 +39,19 @@ func (m *importer) limitsAfter(vhost string) broker.Limits {
 	return m.limitsBefore(vhost)
 }
 
+// limitsWhileDeclaring omits FireMQ's object limits if the document both creates and limits the vhost.
+// An export must load even if such a limit was lowered below the usage.
+func (m *importer) limitsWhileDeclaring(vhost string) broker.Limits {
+	limits, replaced := m.limits[vhost]
+	if !replaced || m.b.HasVHost(vhost) {
+		return m.limitsAfter(vhost)
+	}
+	limits = maps.Clone(limits)
+	delete(limits, quota.MaxExchanges)
+	delete(limits, quota.MaxBindings)
+	return limits
+}
+
 // storesQuotas reports whether the import needs broker.Usage.Enable.
 func (m *importer) storesQuotas() bool {
 	for v := range m.vhosts {
@@ -87,7 +100,7 @@ func (m *importer) checkObjectLimits() {
 // checkRoom applies a limit to the planned objects of each vhost. Duplicates count once.
 func checkRoom[ID comparable](m *importer, name, noun string, planned map[string][]ID, collect func(vhost string, existing map[ID]bool)) {
 	for _, v := range slices.Sorted(maps.Keys(planned)) {
-		limit, limited := m.limitsAfter(v)[name]
+		limit, limited := m.limitsWhileDeclaring(v)[name]
 		if !limited || limit < 0 {
 			continue
 		}
@@ -98,7 +111,8 @@ func checkRoom[ID comparable](m *importer, name, noun string, planned map[string
 			objects[id] = true
 		}
 		if len(objects) > max(limit, before) {
-			m.fault("vhost '%s' is limited to %d %s: cannot add %d more", v, limit, noun, len(objects)-before)
+			m.fault("vhost '%s' is limited to %d %s: cannot add %d more; raise %s in the definitions or on the broker",
+				v, limit, noun, len(objects)-before, name)
 		}
 	}
 }

@@ -94,7 +94,7 @@ func (k Kind) Check(limits map[string]int) error {
 		case int64(value) > MaxValue:
 			return fmt.Errorf("%s must not exceed %d; clear the limit to allow any amount", name, int64(MaxValue))
 		case value == 0 && IsRate(name):
-			return fmt.Errorf("%s must be at least 1; clear the limit to allow any rate", name)
+			return fmt.Errorf("%s must be at least 1; clear the limit to allow any rate, or set %s to 0 to stop a vhost's publishers", name, MaxBytes)
 		case isPrefix:
 			prefixes++
 		}

@@ -15,6 +15,9 @@ import (
 func (x *ctl) diagnoseVerbs() []*cobra.Command {
 	var patience time.Duration
 	diagnose := x.verb("diagnose", "Report problems with their causes and fixes", func([]string) error {
+		if x.c.Flags().Changed("vhost") {
+			fmt.Fprintln(x.t.err, "warning: diagnose ignores --vhost, and reports on all vhosts that you may see")
+		}
 		p, err := x.call(ops.GetHealthReport.With(ops.ReportQuery{Patience: ops.SetAs[uint](int(patience.Seconds()))}))
 		if err != nil {
 			return err
