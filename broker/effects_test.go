@@ -45,9 +45,11 @@ func keyEffects() []keyEffect {
 	afterPause := func(n *testNode) string {
 		n.put("q", "a b c")
 		n.elapse(60_000)
-		n.consume(ConsumeArgs{Queue: "q"})
-		n.commit()
-		return fmt.Sprint(len(n.sink.bodies()))
+		taken := 0
+		for ok := true; ok; {
+			ok, _ = n.ch.Get("q", false, func(*Delivery, int) { taken++ })
+		}
+		return fmt.Sprint(taken)
 	}
 	dedup := needs(enabled("x-message-deduplication"))
 	return []keyEffect{

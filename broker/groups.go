@@ -9,6 +9,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/frames/amqp10"
 	"github.com/firemq/firemq/internal/queuekey"
 )
 
@@ -45,10 +46,13 @@ func (t *turn) groupKey(source string, a *message.Attributes, routingKey, props 
 		clear(t.headers)
 		t.headers = kept(t.headers)
 	}
-	if v.Kind == 0 && !isHeader {
-		return table.StringValue(codec.Properties(props).AppID) // AMQP 1.0's group-id
+	switch {
+	case v.Kind != 0 || isHeader:
+		return v
+	case a.Encoding == message.AMQP10:
+		return table.StringValue(amqp10.GroupID(props))
 	}
-	return v
+	return table.StringValue(codec.Properties(props).AppID) // AMQP 1.0 consumers see it as the group-id
 }
 
 // keyText converts a key to text, so that the number 42 and the text "42" have one group. The conversion
@@ -176,8 +180,17 @@ func (t *turn) releaseGroups() {
 	}
 }
 
+// CheckWithoutAcks returns the error of a consumer without acknowledgements, for a session that settles
+// deliveries itself. A missing queue is no error.
+func (c *Conn) CheckWithoutAcks(name string) *Error {
+	if q, exists := c.b.Queue(c.vhost.name, name); exists && q.grouped {
+		return q.refuseNoAck()
+	}
+	return nil
+}
+
 // refuseNoAck is for a request that would take messages from a queue with groups without acknowledgements.
 func (q *Queue) refuseNoAck() *Error {
-	return refuse(PreconditionFailed, "%s has message groups, which need acknowledgements to keep their order; turn off automatic acknowledgement",
+	return refuse(PreconditionFailed, "%s has message groups, which need acknowledgements to keep their order; turn off automatic acknowledgement, or use QoS 1",
 		queueName(q.name, q.vhost))
 }

@@ -204,8 +204,7 @@ func TestSlotIsFreeOnlyAfterTheRemovalIsAppended(t *testing.T) {
 		n.ok(n.ch.Settle())
 		other := &testNode{client: connect(t, n.b)}
 		other.takeHeads("q", "")
-		n.end()
-		other.takeHeads("q", "a2")
+		n.takeHeads("q", "a2") // its own get must not find the queue empty
 	}
 }
 

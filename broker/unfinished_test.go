@@ -183,7 +183,7 @@ func TestMemoryFollowsWhatIsThere(t *testing.T) {
 	if d := full.Messages - before.Messages; d < n*size || d > n*size*14/10 {
 		t.Errorf("%d bytes for %d messages of %d", d, n, size)
 	}
-	if d := full.Index - before.Index; d < n*56 || d > n*68 {
+	if d := full.Index - before.Index; d < n*64 || d > n*76 { // an entry has 72 bytes
 		t.Errorf("%d bytes for %d places", d, n)
 	}
 	c.consume(ConsumeArgs{Queue: "q"})

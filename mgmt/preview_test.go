@@ -93,7 +93,7 @@ var destructiveActions = []struct {
 	{"POST /queues/%2F/q/messages/replay", object{"all": true}, 0, "passes on 0 messages"},
 	{"POST /exchanges/%2F/later/messages/delete", object{"all": true, "limit": 2}, 2, "2 held until due"},
 	{"POST /exchanges/%2F/later/messages/move", object{"all": true, "to": "target"}, 0, "passes on 3 messages"},
-	{"POST /exchanges/%2F/later/messages/copy", object{"all": true, "to": "target"}, 0, "receives 3 messages"},
+	{"POST /exchanges/%2F/later/messages/copy", object{"all": true, "to": "target"}, 0, "loses no messages"},
 	{"DELETE /policies/%2F/wide", nil, 3, "Policy 'narrow' takes over from 'wide'."},
 	{"PUT /policies/%2F/wide", lengthPolicy("wide", 2, 1), 4, "Policy 'wide' applies."},
 	{"DELETE /operator-policies/%2F/cap", nil, 0, "Operator policy 'cap' no longer applies."},

@@ -83,6 +83,7 @@ func TestRefusedScheduledMessageKeepsItsPlace(t *testing.T) {
 	c.wantBodies(q+"?state=retrying", "retry")
 	c.responds("POST "+q+"/delete", object{"state": "unacked", "all": true}, 400, "state")
 	c.responds("POST "+q+"/delete", object{"all": true, "cursor": get[api.Browse](c, q+"?state=delayed").Cursor}, 400, "cursor")
+	c.responds("POST "+q+"/delete", object{"state": "delayed", "filter": object{"newer_than": 5}}, 400, "no age")
 	c.responds("POST /trash/%2F/restore", object{"source": "q", "state": "delayed"}, 400, "no state")
 }
 

@@ -110,6 +110,9 @@ func (r *request) prepareTransfer(a *broker.Transfer, in *ops.MessageSelection, 
 	if !known || stage != broker.StageReady && !stage.Scheduled() {
 		return badRequest("state must be ready, delayed or retrying")
 	}
+	if stage.Scheduled() && in.Filter != nil && (in.Filter.OlderThan.Present || in.Filter.NewerThan.Present) {
+		return badRequest("a message has no age before it is due; select it by a header, its body or its sequence number")
+	}
 	a.Browse = broker.Browse{From: broker.Before(stage), Limit: in.Limit, Scan: maxScan, Time: transferTime}
 	if r.isPreview() {
 		a.Scan = 0

@@ -36,7 +36,7 @@ func parseRate(v table.Value) (rate float64, ok bool) {
 
 func isGroupSource(s string) bool {
 	name, isHeader := strings.CutPrefix(s, queuekey.GroupByHeader)
-	return isHeader && name != "" && len(name) <= 255 || s == queuekey.GroupByRoutingKey || s == queuekey.GroupByID
+	return isHeader && name != "" && name == strings.TrimSpace(name) && len(name) <= 255 || s == queuekey.GroupByRoutingKey || s == queuekey.GroupByID
 }
 
 // withLimits merges the valid keys of a table into l. Of two values the lower one wins.

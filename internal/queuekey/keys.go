@@ -314,15 +314,15 @@ var All = []*Key{
 	{
 		Name: "delivery-burst", Value: positive, Feature: WorkQueue,
 		Help:     "The deliveries that an idle queue with a delivery rate can make at once.",
-		Argument: queues,
-		Policy:   queues, Noun: "delivery burst", Merge: LowerWins, Operator: Cap,
+		Argument: queues, Refusal: `"must be a whole number from 1"`,
+		Policy: queues, Noun: "delivery burst: use a whole number from 1", Merge: LowerWins, Operator: Cap,
 		Format: dataformat.WorkQueues, Import: Unchecked,
 	},
 	{
 		Name: "max-unacked", Value: positive, Feature: WorkQueue,
 		Help:     "Limits the unacknowledged messages, over all consumers.",
-		Argument: queues,
-		Policy:   queues, Noun: "maximum of unacknowledged messages", Merge: LowerWins, Operator: Cap,
+		Argument: queues, Refusal: `"must be a whole number from 1; omit it for no limit"`,
+		Policy: queues, Noun: "maximum of unacknowledged messages: use a whole number from 1", Merge: LowerWins, Operator: Cap,
 		Format: dataformat.WorkQueues, Import: Unchecked,
 		UI: UI{Label: "Max unacked", Badge: "Max unacked"},
 	},
@@ -335,8 +335,8 @@ var All = []*Key{
 	{
 		Name: "group-concurrency", Value: positive, Feature: WorkQueue,
 		Help:     "The messages of one group that can be in progress. The default of 1 keeps their order.",
-		Argument: queues,
-		Policy:   queues, Noun: "group concurrency", Merge: LowerWins, Operator: Cap,
+		Argument: queues, Refusal: `"must be a whole number from 1"`,
+		Policy: queues, Noun: "group concurrency: use a whole number from 1", Merge: LowerWins, Operator: Cap,
 		Format: dataformat.WorkQueues, Import: Unchecked,
 	},
 

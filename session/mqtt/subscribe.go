@@ -186,6 +186,11 @@ func (v *vhost) addMember(sharedQueue string) error {
 
 // bind creates what a subscription lacks of its queue, consumer and binding.
 func (s *client) bind(sub *subscription) (err error) {
+	if sub.sharedQueue != "" && sub.options.QoS() == 0 {
+		if e := s.Conn.CheckWithoutAcks(sub.sharedQueue); e != nil {
+			return e
+		}
+	}
 	if sub.sharedQueue == "" {
 		err = s.consumeOwnQueue(sub.options.QoS())
 	} else {

@@ -2,6 +2,7 @@ package workqueue
 
 import (
 	"fmt"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -9,6 +10,7 @@ import (
 	"testing"
 
 	amqp10 "github.com/Azure/go-amqp"
+	"github.com/eclipse/paho.golang/packets"
 	rmq "github.com/rabbitmq/rabbitmq-amqp-go-client/pkg/rabbitmqamqp"
 
 	"github.com/firemq/firemq/internal/must"
@@ -67,6 +69,40 @@ func TestMaxUnackedCoversAllProtocols(t *testing.T) {
 	await(t, b, "q", func(s queueState) bool { return s.Unacked == 3 && s.Ready == 14 })
 	b.API.Call(t, "DELETE", "/api/policies/%2F/p", nil)
 	await(t, b, "q", func(s queueState) bool { return s.Unacked == 17 })
+}
+
+func TestLongGroupIDIsAKey(t *testing.T) {
+	b, ctx := start(t), t.Context()
+	declare(t, b, "q", arguments{"x-group-by": "group-id"})
+	conn := must.Get(amqp10.Dial(ctx, b.AMQPURL, nil))(t)
+	defer conn.Close()
+	sender := must.Get(must.Get(conn.NewSession(ctx, nil))(t).NewSender(ctx, "/queues/q", nil))(t)
+	for _, size := range []int{1024, 1024, 1025} {
+		m := &amqp10.Message{Value: "job", Properties: &amqp10.MessageProperties{GroupID: new(strings.Repeat("k", size))}}
+		if err := sender.Send(ctx, m, nil); (err != nil) != (size > 1024) {
+			t.Fatalf("a key of %d bytes: %v", size, err)
+		}
+	}
+	must.Get(dialAMQP(t, b.AMQPURL).Consume("q", "", false, false, false, false, nil))(t)
+	await(t, b, "q", func(s queueState) bool { return s.Unacked == 1 && s.Ready == 1 })
+}
+
+func TestSharedMQTTSubscriptionNeedsQoS1(t *testing.T) {
+	b := brokertest.Start(t, brokertest.Options{Listeners: []string{"mqtt"}})
+	declare(t, b, "mqtt-shared-workers%2Fjobs", byCustomer)
+	conn := must.Get(net.Dial("tcp", b.Addr("mqtt")))(t)
+	defer conn.Close()
+	call := func(p packets.Packet) packets.Packet {
+		must.Get(p.WriteTo(conn))(t)
+		return must.Get(packets.ReadPacket(conn))(t).Content
+	}
+	call(&packets.Connect{ProtocolName: "MQTT", ProtocolVersion: 5, ClientID: "worker"})
+	for qos := range byte(2) {
+		request := &packets.Subscribe{PacketID: 1, Subscriptions: []packets.SubOptions{{Topic: "$share/workers/jobs", QoS: qos}}}
+		if reason := call(request).(*packets.Suback).Reasons[0]; (reason >= 0x80) != (qos == 0) {
+			t.Errorf("QoS %d gets the reason code %#x", qos, reason)
+		}
+	}
 }
 
 func TestMigrationKeepsTheOrderOfGroups(t *testing.T) {

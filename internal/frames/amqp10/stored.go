@@ -136,6 +136,19 @@ func (Codec) Properties(props []byte) (p table.Properties) {
 	return p
 }
 
+// GroupID returns the group-id of a stored message. Unlike Properties, it also returns one that is too
+// long for AMQP 0-9-1. The result aliases props.
+func GroupID(props []byte) string {
+	var m Message
+	if !m.loadProperties(props) || len(m.Properties) == 0 {
+		return ""
+	}
+	fields := m.Properties.Fields()
+	fields.Skip(PropGroupID)
+	id, _ := fields.Next().Text()
+	return id
+}
+
 // Append implements message.Codec for a new message with a data body. Use Update to change an
 // existing message.
 func (Codec) Append(dst []byte, p *table.Properties) []byte {
