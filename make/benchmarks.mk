@@ -69,9 +69,9 @@ bench-limits: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test -C test ./quota -run='^$$' -bench=. -benchtime=8x -timeout=30m
 
 ## Benchmark: Message groups and delivery rates
-bench-work-queues: oracle-next-deps test-binary
-	FIREMQ_BIN=$(TEST_BIN) go test -C test ./workqueue -run='^$$' -bench='Key|Backlog' -benchtime=3x -timeout=30m
-	FIREMQ_BIN=$(TEST_BIN) go test -C test ./workqueue -run='^$$' -bench=DeliveryRate -benchtime=1x
+bench-work-queues: rabbitmq test-binary
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./workqueue -run='^$$' -bench='BlockedKey|ManyKeys|ColdBacklog' -benchtime=2x -timeout=30m
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./workqueue -run='^$$' -bench='DeliveryRate|SlowKeys' -benchtime=1x
 	go test ./broker/queue -run='^$$' -bench=MillionGroups -benchtime=1x
 
 ## Benchmark: Thousands of clients that connect at once, and the pause at a change of the leader
