@@ -14,7 +14,7 @@ const (
 // None marks a limit that is not set in Config.
 const None = -1
 
-// Config is what x-arguments and policies make of a queue.
+// Config has the settings that result from a queue's arguments and policies.
 type Config struct {
 	MessageTTL   int64 // ms, None: messages do not expire
 	MaxLength    int64 // ready messages, None: no limit
@@ -26,11 +26,11 @@ type Config struct {
 	ExpireAnywhere bool
 	// NoExpiry keeps messages beyond their Entry.Expiry, which is still set. It is fixed at New.
 	NoExpiry bool
-	// Fleeting: nothing becomes of messages that expire, and the MessageTTL is 0. One that nobody takes at once then
-	// leaves at once, even behind others that stay, as in RabbitMQ.
+	// Fleeting means that the MessageTTL is 0 and expired messages are discarded. As in RabbitMQ, a
+	// message that finds no consumer then leaves at once, even behind older ones.
 	Fleeting bool
-	// OfferFirst: DropHead limits apply to what came back, and to all before it, only once no consumer takes it, as in
-	// RabbitMQ's quorum queues.
+	// OfferFirst offers requeued messages to the consumers before a DropHead limit applies, as
+	// RabbitMQ's quorum queues do.
 	OfferFirst bool
 	// Quorum selects the priorities, requeue order and consumer takeover of quorum queues.
 	Quorum bool
@@ -51,7 +51,7 @@ type Config struct {
 // Plain is the Config of a queue without arguments.
 var Plain = Config{MessageTTL: None, Expires: None, MaxLength: None, MaxBytes: None, MaxPriority: None, DeliveryLimit: None}
 
-// Init makes an empty queue of a zero one, before anything else.
+// Init prepares a zero Queue. It must be the first call.
 func (q *Queue) Init(cfg Config) {
 	q.nextSeq = 1
 	q.consumers.single = cfg.SingleActive
@@ -80,16 +80,16 @@ func (q *Queue) configure(cfg Config) {
 	q.beyond.n, q.beyond.bytes = 0, 0
 }
 
-// Reconfigure applies new limits (a policy changed): at once to what is ready, 1,024 messages at
-// most, then NextExpiry says that more have to go; a new time to live to later publishes only.
-// MaxPriority and SingleActive are fixed at New and keep their value.
+// Reconfigure applies new settings. Lower limits remove up to 1,024 ready messages at once, and
+// NextExpiry reports the rest. A new TTL applies only to later publishes. MaxPriority and
+// SingleActive keep their values.
 func (q *Queue) Reconfigure(cfg Config, now int64, out *Effects) {
 	cfg.MaxPriority, cfg.SingleActive, cfg.Quorum = q.cfg.MaxPriority, q.cfg.SingleActive, q.cfg.Quorum
 	cfg.StrictPriorities = q.cfg.StrictPriorities
 	cfg.NoExpiry = q.cfg.NoExpiry
 	cfg.Grouped = q.cfg.Grouped
 	if cfg.ExpireAnywhere && !q.cfg.ExpireAnywhere {
-		q.soonest, q.resume = 1, 0 // nobody kept it
+		q.soonest, q.resume = 1, 0 // the earliest expiry is unknown
 	}
 	q.configure(cfg)
 	q.Expire(now, out)

@@ -28,8 +28,8 @@ func (q *Queue) pop(unacked bool) {
 	q.ready.pop()
 }
 
-// waits says whether e may not be handed out because its record is not committed. A position of
-// 0 means that the record is not even appended.
+// waits reports whether e must wait for the commit of its record. A position of 0 means that the record
+// is not appended yet.
 func waits(e *Entry, committed uint64) bool {
 	if !e.Journaled || e.Msg == nil {
 		return false
@@ -38,8 +38,8 @@ func waits(e *Entry, committed uint64) bool {
 	return pos == 0 || pos >= committed
 }
 
-// Waiting says whether the next message is only held up by the journal, or a delayed one is:
-// Dispatch is worth another call after the next commit.
+// Waiting reports whether the next message or a delayed one waits only for the journal. The owner then
+// calls Dispatch again after the next commit.
 func (q *Queue) Waiting(committed uint64) bool {
 	if q.delays != nil && q.delays.hasFresh() {
 		return true
@@ -55,12 +55,10 @@ func (q *Queue) Waiting(committed uint64) bool {
 // buffers fill only between calls, so this bounds the memory of a batch of large messages.
 const dispatchBytes = 1 << 20
 
-// Dispatch hands ready messages to consumers: the next message to the next consumer of the
-// highest priority that has room. Heads that have expired, and those over a limit that nobody
-// took, go to out.Dead. At most limit messages leave the queue; more says that this limit ended
-// the call and another one would find work. It stops at a message that waits for the journal.
-//
-// Before that, delayed messages that are due become ready: 1,024 at most, then there is more.
+// Dispatch delivers ready messages, each to the next consumer of the highest priority that has room.
+// Expired heads and undelivered messages over a limit go to out.Dead. At most limit messages leave the
+// queue, and more reports that another call would find work. It stops at a message that waits for the
+// journal. It first makes up to 1,024 due messages ready.
 func (q *Queue) Dispatch(now int64, committed uint64, limit int, out *Effects) (more bool) {
 	if q.delays != nil {
 		more = q.delays.settle(committed, sweep)
@@ -179,14 +177,12 @@ func (q *Queue) expireHead(out *Effects) {
 	q.pop(false)
 }
 
-// Get takes the next message for a basic.get, which no prefetch limits and single active
-// consumer does not forbid. It counts as unacked without a consumer: settle it with Ack or
-// Requeue and a nil consumer, at once for a no-ack get. Heads that have expired go to out.Dead, 1,024 at most.
-// ok is false when the queue is empty, or as good as that: more than those have expired, and Expire, for which NextExpiry
-// calls, comes first.
+// Get takes the next message for a basic.get, which ignores prefetch counts and a single active consumer.
+// The message counts as unacked until Ack or Requeue with a nil consumer. Up to 1,024 expired heads go
+// to out.Dead. ok is false if no message may be delivered, or if more heads have expired.
 //
-// A message that waits for the journal is handed out too, even before its record is appended: a client that
-// publishes and then gets must find its message, and what is confirmed may lie behind one that is not.
+// It also returns a message that waits for the journal, because a client that publishes and then gets
+// must find its message.
 func (q *Queue) Get(now int64, out *Effects) (e Entry, ok bool) {
 	if !q.prepareHead(now, out) {
 		return Entry{}, false

@@ -2,21 +2,21 @@ package queue
 
 import "github.com/firemq/firemq/broker/message"
 
-// Entry is one message in one queue. It travels by value: into the queue, out to a consumer,
-// and back with Ack or Requeue. With it travels one reference of Msg.
+// Entry is one message in one queue. It is passed by value to a consumer, and back to Ack or Requeue.
+// It carries one reference of Msg.
 type Entry struct {
 	Msg         *message.Message // nil while it is only in the journal (see PageOut)
 	Seq         uint64           // the queue's own sequence number, from 1 in publish order
 	Pos         uint64           // journal position; 0: Msg knows it (see Position)
 	Expiry      int64            // Unix ms at which it expires at the head, 0: never
 	Due         int64            // Unix ms before which it is not ready, 0: it has no delay
-	Lag         uint32           // once it was due: by how much it goes behind its Seq (see rank)
+	Lag         uint32           // its rank minus its Seq, once it is due
 	Size        uint32           // body bytes
 	Deliveries  uint16           // requeues that count toward a delivery limit; stays at its maximum
 	Priority    uint8            // already capped to MaxPriority
 	Redelivered bool
-	Journaled   bool  // it is in the journal for this queue: handed out only once committed
-	Transient   bool  // Journaled, for want of memory: it is not there after a restart
+	Journaled   bool  // it is delivered only after its record has committed
+	Transient   bool  // Journaled only to save memory, so a restart drops it
 	Death       uint8 // of a retained dead letter: its Reason plus 1; otherwise 0
 
 	Retried   bool   // a requeue was delayed, so Due is no longer that of the journal record
@@ -28,8 +28,8 @@ type Entry struct {
 	Group uint64 // the hash of its key, or NoKey; 0 unless the queue has Config.Grouped
 }
 
-// rank is a message's place among the ready ones of its priority, lowest first: its Seq, or where
-// the numbering stood when its delay was over. Behind more than four billion others it is too low.
+// rank is a message's place among the ready ones of its priority, lowest first. It is its Seq, or the
+// queue's next Seq when its delay ended. Lag saturates after four billion messages.
 func (e *Entry) rank() uint64 { return e.Seq + uint64(e.Lag) }
 
 // Reason is why a message left a queue without being acked (the x-death reasons).
@@ -60,8 +60,7 @@ type Dead struct {
 	Reason Reason
 }
 
-// Effects collects what the owner must carry out, in order. The owner clears it with
-// Reset and reuses it.
+// Effects collects the work that the owner must do, in order. The owner reuses it after Reset.
 type Effects struct {
 	Deliver []Delivery
 	Dead    []Dead
@@ -72,7 +71,7 @@ type Effects struct {
 	Loader Loader
 }
 
-// effectsKept is the most entries of which Reset keeps the memory.
+// effectsKept is the largest capacity that Reset keeps.
 const effectsKept = 4096
 
 // Reset empties e for reuse and forgets the messages in it.

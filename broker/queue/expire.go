@@ -27,10 +27,9 @@ func (q *Queue) expire(now int64, limit int, out *Effects) (expired int) {
 	return expired
 }
 
-// Expire makes ready the delayed messages that are due, then removes the heads that have expired and
-// those over the limits: 1,024 at most of each, then NextExpiry says that more are due. A message
-// behind one that has not expired stays, expired or not, unless ExpireAnywhere says that it goes, too:
-// then at most 1,024 of those go.
+// Expire makes due messages ready, and then removes expired heads and messages over the limits. Each step
+// handles up to 1,024 messages, and NextExpiry reports the rest. An expired message behind one that
+// has not expired stays, unless ExpireAnywhere is set.
 func (q *Queue) Expire(now int64, out *Effects) {
 	if q.delays != nil {
 		q.ripen(now, sweep, out)
@@ -43,9 +42,8 @@ func (q *Queue) Expire(now int64, out *Effects) {
 	q.checkNow()
 }
 
-// NextExpiry is the Unix ms at which Expire should be called next: the expiry of the head, or about that
-// of any message that may go, or the first due time, which all may have passed; 1 when the queue is over its limits; 0 when there
-// is nothing to wait for. Any call can change it. One timer per queue is enough.
+// NextExpiry returns the Unix ms at which the owner must call Expire, which can be in the past. It is 1
+// if the queue is over its limits, and 0 if nothing is pending. Any call can change it.
 func (q *Queue) NextExpiry() int64 {
 	at := q.headExpiry()
 	if q.delays != nil {

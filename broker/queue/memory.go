@@ -18,7 +18,7 @@ func (q *Queue) Resident() int64 {
 	return n
 }
 
-// IndexMemory is how many bytes the places of the ready and delayed messages take: what holds them, not the messages.
+// IndexMemory returns the bytes of the entries of ready and delayed messages, without the messages.
 func (q *Queue) IndexMemory() (n int64) {
 	if q.ready.groups != nil {
 		n = q.ready.groups.memory()
@@ -38,15 +38,13 @@ func (q *Queue) IndexMemory() (n int64) {
 	return n
 }
 
-// PageOut drops committed messages from memory, keeping their places: their entries come out
-// with Msg nil and Pos set. The first ones up to keep bytes stay, those behind them go; requeued
-// ones stay too (an owner who has no room for them requeues the entry with Msg nil and Pos set). Of
-// those that were delayed, and of those that still are, half as many bytes stay.
-// It looks at limit messages at most, never twice at the same, and says whether there are more:
-// a call costs nothing when nothing was committed since the last one.
+// PageOut drops committed messages from memory. Their entries stay, with Msg nil and Pos set. The first
+// keep bytes stay in memory, or half of that for delayed messages. Requeued messages also stay, unless
+// the owner requeues a paged entry. One call examines up to limit messages, and reports whether there
+// are more. It examines no message twice.
 //
-// The messages go to out with the reference that the queue had. While Resident is above its bound
-// the owner calls this after publishes; it feels the bound as reads from the journal.
+// The messages go to out with the queue's reference. The owner calls PageOut after publishes while
+// Resident is above its bound.
 func (q *Queue) PageOut(keep int64, committed uint64, limit int, out *[]*message.Message) (more bool) {
 	if q.delays != nil {
 		q.delays.settle(committed, limit)

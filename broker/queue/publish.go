@@ -6,23 +6,17 @@ import (
 	"github.com/firemq/firemq/broker/message"
 )
 
-// Publish enqueues m as the newest message and says which entry it became: Seq counts from 1
-// up, Expiry is now, or the due time, plus the smaller of the queue's and the message's time to
-// live. journaled
-// says that its record for this queue is, or is about to be, appended to the journal: it is then
-// handed out only once committed.
+// Publish appends m and returns its entry. Seq counts from 1. Expiry is now, or the due time, plus the
+// lower of the queue's and the message's TTL. A journaled message is delivered only after its record
+// has committed.
 //
-// When ok, the queue has taken one reference of m. Under DropHead the publish, or what was due by now, may have pushed
-// the queue over its limits: the messages that had to go are in out.Dead, and so is what expired for it. Either
-// may be m itself: without time to live, and without a consumer that takes it, it dies at once, unless it is
-// behind others.
+// If ok, the queue has taken one reference of m. out.Dead gets the messages that have expired or that
+// a DropHead limit has removed, which can include m.
 //
-// A message with a delay takes part in DropHead limits when it is due; for the other modes delayed
-// ones count as much as ready ones.
+// A delayed message counts toward a DropHead limit when it is due, and toward other limits at once.
 //
-// When not ok, a full queue refused m: it has no place in the queue, the reference remains the
-// caller's, and the owner nacks. RejectPublishDLX adds m, with a reference of its own, to
-// out.Dead with Seq 0.
+// If not ok, a full queue has refused m, and the caller keeps its reference. RejectPublishDLX also adds
+// m to out.Dead, with Seq 0 and a reference of its own.
 func (q *Queue) Publish(m *message.Message, journaled bool, now int64, out *Effects) (e Entry, ok bool) {
 	return q.PublishTo(NoKey, m, journaled, now, out)
 }
@@ -45,7 +39,7 @@ func (q *Queue) PublishTo(group uint64, m *message.Message, journaled bool, now 
 		e.Group = group
 	}
 	transit := e.Due == 0 && q.arrives(e.Group)
-	// Field by field: a literal would be made apart and copied.
+	// A composite literal would be built elsewhere and copied.
 	e.Msg, e.Size, e.Journaled, e.Transient = m, uint32(size), journaled, journaled && !m.Durable() && !q.cfg.Quorum
 	e.Expiry = q.expiry(m, from)
 	if m.HasPriority() {
@@ -103,9 +97,8 @@ func (q *Queue) yield(e *Entry, now int64, out *Effects) (fits, transit bool) {
 	return false, false
 }
 
-// fit lets go what has to once a message has become ready that is not in transit: from the head until the
-// queue is within its limits, then what has expired and is the head only now. So each message finds the queue as if
-// it came alone.
+// fit applies the limits after a message has become ready that is not in transit. It drops from the head
+// and then removes expired heads, so that the result does not depend on the size of a batch.
 func (q *Queue) fit(size uint32, now int64, out *Effects) {
 	q.offer()
 	// The timer can be late, and expired messages of one level must not push out those of another.
@@ -125,7 +118,7 @@ func (q *Queue) delay() *schedule {
 	return q.delays
 }
 
-// ripen makes at most limit delayed messages ready whose time has come. It says how many.
+// ripen makes up to limit due messages ready, and returns their number.
 func (q *Queue) ripen(now int64, limit int, out *Effects) (n int) {
 	for ; n < limit; n++ {
 		next, in := q.delays.next()
@@ -176,8 +169,8 @@ func (q *Queue) expiry(m *message.Message, now int64) int64 {
 	return now + ttl
 }
 
-// refuses says whether a message of size bytes would exceed a limit. What is in transit counts only
-// as far as the consumers have no room for it; the message itself counts whoever is ready for it.
+// refuses reports whether a message of size bytes would exceed a limit. Messages in transit count only if
+// the consumers have no room for them. The new message always counts.
 func (q *Queue) refuses(size int64, transit bool) bool {
 	n, bytes := int64(q.ready.n)+1, q.ready.bytes+size
 	maxLength, maxBytes := q.cfg.MaxLength, q.cfg.MaxBytes
@@ -199,7 +192,7 @@ func (q *Queue) refuses(size int64, transit bool) bool {
 		}
 		waiting := uint64(q.ready.n)
 		stay := waiting - q.roomFor(waiting)
-		// With other room than when they came, nobody knows what those that stay take: everything then.
+		// The consumers' room has changed, so the size of the excess is unknown. Count all messages.
 		return stay > 0 && (stay != q.beyond.n || q.beyond.bytes+size > limit)
 	}
 	return false

@@ -3,7 +3,7 @@ package queue
 // NextSeq is the sequence number of the next publish.
 func (q *Queue) NextSeq() uint64 { return q.nextSeq }
 
-// SetNextSeq continues the numbering after a recovery. It never goes back.
+// SetNextSeq continues the numbering after a recovery. It ignores a lower number.
 func (q *Queue) SetNextSeq(n uint64) { q.nextSeq = max(q.nextSeq, n) }
 
 // Restore puts a recovered message into the queue; calls come in ascending Seq, before the first
@@ -59,10 +59,10 @@ func (q *Queue) Restored() {
 // BlockEntries is the number of entries in a block for RestoreBlock.
 const BlockEntries = chunkEntries
 
-// RestoreBlock is Restore for a block of BlockEntries entries at once, in the time of one: all of
-// them redelivered and none delayed, first and last the Seq of both ends, bytes their size together. The queue keeps
-// the block, has no priorities and is not empty, and an entry is restored after it. It reports false,
-// having done nothing, when the queue cannot take it.
+// RestoreBlock is Restore for BlockEntries entries, in constant time. All are redelivered and none is
+// delayed. first and last are their lowest and highest Seq, and bytes is their total size. The queue keeps
+// the block. It must not be empty or have priorities, and another entry must follow. If the queue cannot
+// take the block, the result is false and nothing changes.
 func (q *Queue) RestoreBlock(block []byte, first, last uint64, bytes int64) bool {
 	return q.RestorePacked(block, first, last, bytes, true)
 }

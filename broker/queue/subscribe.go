@@ -1,6 +1,6 @@
 package queue
 
-// Receiver is the way to a consumer's connection, implemented by the owner of the queue.
+// Receiver is a consumer's connection. The owner of the queue implements it.
 type Receiver interface {
 	// Reserve asks whether the consumer may get one more delivery beside the queue's own
 	// limits (outbox below its high-water mark, channel-wide prefetch) and takes that place.
@@ -10,9 +10,8 @@ type Receiver interface {
 	// is parked: passed over, and not asked again, until Wake.
 	Reserve() bool
 
-	// Room tells how many deliveries Reserve would grant now; after none the consumer may be parked, as after
-	// a Reserve that is false. Receivers with the same shared, if it is not nil, share that room. Called like
-	// Reserve.
+	// Room returns how many deliveries Reserve would grant now. After 0, the consumer may be parked.
+	// Receivers with the same non-nil shared have that room in common. The rules of Reserve apply.
 	Room() (n uint64, shared any)
 }
 

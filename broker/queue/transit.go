@@ -9,8 +9,8 @@ func (q *Queue) admits(group uint64) bool {
 	return q.allowance() > 0 && (group == 0 || q.ready.groups.admits(group))
 }
 
-// strands lets e go if it no longer has time and, arriving while others are in transit, finds no consumer with room
-// beside them and nothing to wait behind: it would be the head of an empty queue, and die there at once.
+// strands removes an expired e that arrives behind messages in transit, if no consumer has room for it.
+// It would otherwise become the head of an empty queue and expire there.
 func (q *Queue) strands(e *Entry, now int64, out *Effects) bool {
 	n := uint64(q.ready.n)
 	if !q.expired(e, now) || q.haveRoom(n+1) || !q.haveRoom(n) {
@@ -36,15 +36,15 @@ func (q *Queue) fleets(e *Entry, now int64, out *Effects) bool {
 	return true
 }
 
-// offer passes the consumers over if none has room: each loses its turn to a message that comes, even to one that
-// dies at once.
+// offer ends the turn of every consumer if none has room. An arriving message has that effect even if it
+// is removed at once.
 func (q *Queue) offer() {
 	if q.consumers.turns > 0 && q.consumers.takers == 0 {
 		q.consumers.passOver()
 	}
 }
 
-// doom says whether e dies in an otherwise empty queue when no consumer takes it, and of what.
+// doom reports whether an otherwise empty queue would remove e if no consumer takes it, and why.
 func (q *Queue) doom(e *Entry, now int64) (Reason, bool) {
 	if q.cfg.Overflow == DropHead && (q.cfg.MaxLength == 0 || q.cfg.MaxBytes >= 0 && int64(e.Size) > q.cfg.MaxBytes) {
 		return MaxLen, true
@@ -52,8 +52,8 @@ func (q *Queue) doom(e *Entry, now int64) (Reason, bool) {
 	return Expired, q.expired(e, now)
 }
 
-// replay makes what is in transit enter the queue one by one, as it came: which of several priorities a limit lets go
-// depends on what was there at the time. It says how many died.
+// replay enqueues the messages in transit one by one, in the order of their arrival. With priorities, that
+// order decides which ones a limit drops. It returns the number of removed messages.
 func (q *Queue) replay(now int64, out *Effects) (dead int) {
 	all := make([]Entry, 0, q.ready.n)
 	turn := q.ready.levels.turn
