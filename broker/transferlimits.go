@@ -73,7 +73,13 @@ func (x *transfer) admitNow(q *Queue, m *message.Message) *Error {
 	}
 	displaced := q.sm.Displaces(&s.Config, 1, int64(size))
 	if s.Config.Overflow == queue.DropHead { // a consumer's room does not count, because it may leave
-		return x.admit(q, q.sm.HasRoom(&s.Config, 1, int64(size)), displaced)
+		n, bytes := 1, int64(size)
+		if m.Delay > 0 && x.From.Stage.Scheduled() { // the limit meets delayed messages only when they are due
+			retries, retryBytes := q.sm.Retries()
+			n += q.sm.Delayed() - retries
+			bytes += q.sm.DelayedBytes() - retryBytes
+		}
+		return x.admit(q, q.sm.HasRoom(&s.Config, n, bytes), displaced)
 	}
 	return x.admit(q, !q.sm.Rejects(size), displaced)
 }

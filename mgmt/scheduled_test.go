@@ -79,7 +79,11 @@ func TestRefusedScheduledMessageKeepsItsPlace(t *testing.T) {
 	if r := c.transfer(q+"/move", object{"state": "delayed", "all": true, "to": "small"}); r.Done != 1 || r.Failed != 3 {
 		t.Errorf("%+v", r)
 	}
-	c.wantBodies(q+"?state=delayed", "b c retry")
+	c.fillQueue("drops", 0, object{"x-max-length": 1})
+	if r := c.transfer(q+"/move", object{"state": "delayed", "all": true, "to": "drops"}); r.Done != 1 || r.Failed != 2 {
+		t.Errorf("the due messages would exceed the limit: %+v", r)
+	}
+	c.wantBodies(q+"?state=delayed", "c retry")
 	c.wantBodies(q+"?state=retrying", "retry")
 	c.responds("POST "+q+"/delete", object{"state": "unacked", "all": true}, 400, "state")
 	c.responds("POST "+q+"/delete", object{"all": true, "cursor": get[api.Browse](c, q+"?state=delayed").Cursor}, 400, "cursor")
@@ -138,6 +142,10 @@ func TestBlockedGroupsAreShown(t *testing.T) {
 	writer := c.addUser("writer", "management").grant("/", ".*", ".*", "^$")
 	writer.responds("GET /queues/%2F/q/groups", nil, 401)
 	writer.responds("GET /health/report?patience=0", nil, 200, "The longest has")
+	limit := object{"pattern": "^q$", "definition": object{"max-length": 0}}
+	if p := c.preview("PUT", "/policies/%2F/p", limit); p.Lost != 1 {
+		t.Errorf("a limit of 0 would lose %d messages", p.Lost)
+	}
 	c.fillQueue("plain", 0, object{})
 	c.responds("GET /queues/%2F/plain/groups", nil, 400, "x-group-by")
 }
