@@ -26,7 +26,8 @@ def work() -> None:
 def publish() -> None:
     with pika.BlockingConnection(SERVER) as connection:
         channel = connection.channel()
-        channel.queue_declare("customer-orders", durable=True, arguments={"x-group-by": "header:customer"})
+        arguments = {"x-group-by": "header:customer"}
+        channel.queue_declare("customer-orders", durable=True, arguments=arguments)
         channel.confirm_delivery()
         for customer in ("a", "b"):
             properties = pika.BasicProperties(delivery_mode=2, headers={"customer": customer})

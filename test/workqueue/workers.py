@@ -57,7 +57,8 @@ def with_celery():
     task = app.task(name="process")(process)
     for key, job in JOBS:
         task.apply_async([job], headers={"customer": key})
-    app.worker_main(["--quiet", "worker", f"--concurrency={WORKERS}", "--without-mingle", "--without-gossip"])
+    options = [f"--concurrency={WORKERS}", "--without-mingle", "--without-gossip"]
+    app.worker_main(["--quiet", "worker", *options])
 
 
 {"pika": with_pika, "celery": with_celery}[QUEUE]()
