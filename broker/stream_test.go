@@ -331,17 +331,24 @@ func TestTornCommitLeavesNoMessageOnlyInAQueue(t *testing.T) {
 	for _, name := range []string{"q", "s"} {
 		n.ok(n.BindQueue(name, "amq.fanout", "", nil))
 	}
-	n.save()
-	n.withHeaders("amq.fanout", "", "a", nil, false)
+	const body = "torn-body"
+	n.withHeaders("amq.fanout", "", body, nil, false)
 	n.commit()
 	image := n.disk.Synced()
-	segment := must.Get(image.OpenWrite(testDir + "/0000000001.seg"))(t)
-	content := make([]byte, 64<<10)
-	segment.ReadAt(content, 0)
-	must.Get(segment.WriteAt([]byte{0}, int64(len(bytes.TrimRight(content, "\x00"))-1)))(t) // in the last record
+	// The queue's record and the stream's both have the body. Only the last record with it is damaged.
+	for _, name := range slices.Backward(slices.Sorted(slices.Values(must.Get(image.List(testDir))(t)))) {
+		if !strings.HasSuffix(name, ".seg") {
+			continue
+		}
+		segment, content := must.Get(image.OpenWrite(testDir+"/"+name))(t), make([]byte, 64<<10)
+		segment.ReadAt(content, 0)
+		if at := bytes.LastIndex(content, []byte(body)); at >= 0 {
+			must.Get(segment.WriteAt([]byte{0}, int64(at)))(t)
+			break
+		}
+	}
 	n.restartOn(image)
-	n.expectCounts("q", 0, 0)
-	if got := n.replay("s"); got != "a" {
-		t.Errorf("the stream has %q", got)
+	if got := n.replay("s"); got != body {
+		t.Errorf("the stream has %q, and the queue %q", got, n.takeAll("q"))
 	}
 }
