@@ -79,7 +79,7 @@ func (gs *groups) check(ranks map[uint64][]uint64) error {
 			return fmt.Errorf("group %+v has %d messages", *g, len(want))
 		case g.isBlocked != (g.ready == 0 || !gs.hasSlots(g, 1)):
 			return fmt.Errorf("group %+v is in the wrong ring", *g)
-		case len(later) != max(g.ready-1, 0)+g.stale || g.ready > 0 && (g.first != want[0] || slices.ContainsFunc(want[1:], missing)):
+		case len(later) != max(g.ready-1, 0)+int(g.stale) || g.ready > 0 && (g.first != want[0] || slices.ContainsFunc(want[1:], missing)):
 			return fmt.Errorf("group %+v has the later ranks %v, want %v", *g, later, want)
 		}
 	}

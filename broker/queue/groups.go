@@ -1,6 +1,9 @@
 package queue
 
-import "iter"
+import (
+	"iter"
+	"math"
+)
 
 // groups holds the ready messages of a queue with message groups, and decides whose turn it is.
 //
@@ -29,6 +32,7 @@ type groups struct {
 	restoring heap // see restore
 }
 
+// group takes 64 bytes. One more field would move it into the allocator's class of 80 bytes.
 type group struct {
 	prev, next *group
 	key        uint64
@@ -36,7 +40,7 @@ type group struct {
 	later      *rankQueue // the ranks of the others; nil until there is one
 	ready      int
 	// stale is the number of ranks in later whose messages have left from the middle of the group.
-	stale     int
+	stale     int32
 	held      uint32 // slots of unacked messages and of Queue.HoldGroup
 	retries   uint32 // slots of messages that wait for a retry
 	isBlocked bool
@@ -215,7 +219,7 @@ func (gs *groups) remove(e *Entry) {
 	case rank == g.first:
 		gs.advance(g)
 		gs.headChanged(g)
-	case g.stale > g.ready+segmentSize:
+	case int(g.stale) > g.ready+segmentSize || g.stale == math.MaxInt32:
 		gs.dropStale(g)
 	default:
 		g.stale++

@@ -467,7 +467,7 @@ func BenchmarkMillionGroups(b *testing.B) {
 		return int64(s.HeapAlloc)
 	}
 	const groups = 1_000_000
-	for _, each := range []uint64{1, 2} {
+	for _, each := range []uint64{1, 2, 5} {
 		b.Run(fmt.Sprint("messages=", each), func(b *testing.B) {
 			for b.Loop() {
 				before, q := heap(), newRig(b, grouped).q
@@ -475,7 +475,9 @@ func BenchmarkMillionGroups(b *testing.B) {
 					q.Restore(Entry{Seq: 1 + i, Pos: 400 * (1 + i), Size: 256, Journaled: true, Group: groupOf(fmt.Sprint(i % groups))})
 				}
 				q.Restored()
-				b.ReportMetric(float64(heap()-before)/groups, "bytes/group")
+				used := heap() - before
+				b.ReportMetric(float64(used)/groups, "bytes/group")
+				b.ReportMetric(float64(used-q.ready.groups.list.memory)/groups, "without-entries/group")
 				b.ReportMetric(float64(q.IndexMemory())/groups, "counted/group")
 			}
 		})
