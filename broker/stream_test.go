@@ -2,6 +2,7 @@ package broker
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -322,6 +323,29 @@ func TestStopWithManyStreamsNeedsFewSyncs(t *testing.T) {
 	if queues := n.b.queuesByID(); len(files) > 0 || len(queues) > 0 {
 		t.Errorf("the deleted streams left %d files and %d queues", len(files), len(queues))
 	}
+}
+
+func TestStopThatIsOutOfTimeLeavesStreamsToTheJournal(t *testing.T) {
+	const streams = 100
+	n := newTestNode(t)
+	n.b.streams.Stop() // so that no deferred write is counted; the limit of files starts here
+	for i := range streams {
+		n.classic(strconv.Itoa(i), streamType)
+		n.publishKey(strconv.Itoa(i), "a", true)
+	}
+	n.commit()
+	ctx, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	n.b.Stop(ctx, ErrShutdown)
+	n.stop()
+	if files, _ := n.disk.List(StreamDir); len(files) != 8 {
+		t.Errorf("the stop wrote %d files, want one for each of the 8 writers", len(files))
+	}
+	n.start()
+	for i := range streams {
+		n.consume(ConsumeArgs{Queue: strconv.Itoa(i), NoAck: true, Credited: true, Credit: 1, Args: table.Table{fromFirst}})
+	}
+	n.receive(streams)
 }
 
 func TestTornCommitLeavesNoMessageOnlyInAQueue(t *testing.T) {

@@ -142,7 +142,8 @@ type Set struct {
 	stop    func()
 	running sync.WaitGroup
 
-	filesAfterStop atomic.Int64 // see mayChangeFile
+	filesAfterStop atomic.Int64              // see mayChangeFile
+	hurryAt        atomic.Pointer[time.Time] // see HurryAfter
 
 	removing sync.RWMutex // read-locked by Pin
 	pinned   pins.Set     // names; grows only while removing is read-locked
@@ -274,11 +275,21 @@ func (s *Set) Stop() {
 	s.running.Wait()
 }
 
+// HurryAfter sets the time that a shutdown has for the files that it could leave to the next start. On a
+// slow disk, even maxFilesAfterStop files would exceed its timeout. One for each writer is always changed.
+func (s *Set) HurryAfter(d time.Duration) {
+	at := time.Now().Add(d)
+	s.hurryAt.Store(&at)
+}
+
 // mayChangeFile reports whether to do a write or removal that can also be left to the next start.
 func (s *Set) mayChangeFile() bool {
 	select {
 	case <-s.quit:
-		return s.filesAfterStop.Add(1) <= maxFilesAfterStop
+		n := s.filesAfterStop.Add(1)
+		at := s.hurryAt.Load()
+		hasTime := at == nil || time.Now().Before(*at)
+		return n <= maxWriters || hasTime && n <= maxFilesAfterStop
 	default:
 		return true
 	}
