@@ -15,7 +15,8 @@ func nodeOptions(flags ...string) brokertest.Options {
 }
 
 func newNode(t *testing.T, flags ...string) *brokertest.Broker {
-	o := nodeOptions(flags...)
+	o := nodeOptions()
+	o.Flags = flags // a standalone broker has no handover to shorten, and its disk may be busy
 	o.Data = t.TempDir()
 	return brokertest.New(t, o)
 }
