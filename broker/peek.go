@@ -15,39 +15,75 @@ import (
 // Conn.Browse, PreconditionFailed (invalid cursor), ResourceError (the message cannot be read).
 // If ok is false, a session on an event loop must check RetryGet.
 func (ch *Channel) Peek(name, cursor string, send func(d *Delivery, ready int, next string)) (ok bool, err *Error) {
-	return ch.PeekIn(name, "", cursor, send)
+	page, err := ch.PeekPage(&PeekArgs{Source: name, Cursor: cursor, Count: 1}, func(d *Delivery, ready int, next string) bool {
+		send(d, ready, next)
+		return true
+	})
+	return page.Sent > 0, err
 }
 
-// PeekIn is Peek for the messages in a state: ready (or ""), delayed, retrying or held. For held, name
-// is an exchange. A message that its publisher has delayed gets its due time in x-delay-until.
-func (ch *Channel) PeekIn(name, state, cursor string, send func(d *Delivery, ready int, next string)) (ok bool, err *Error) {
+// PeekArgs select the messages of PeekPage.
+type PeekArgs struct {
+	Source string // a queue, or an exchange for the state held
+	State  string // ready (or ""), delayed, retrying or held
+	Cursor string
+	Count  int // the most messages to send
+}
+
+// PeekedPage is the result of PeekPage.
+type PeekedPage struct {
+	Sent int
+	More bool
+	// Others describes the source's messages in other states, such as "5 delayed". It is empty if there are none.
+	Others string
+}
+
+// maxPeekBytes ends a page, so that it does not fill the connection's outbox.
+const maxPeekBytes = 256 << 10
+
+// PeekPage is Peek for several messages of any state. send returns false for a message that it cannot
+// send. A message that its publisher has delayed gets its due time in x-delay-until. An error concerns
+// only the first message, because a later one ends the page instead. A session on an event loop must
+// check RetryGet after each page.
+func (ch *Channel) PeekPage(a *PeekArgs, send func(d *Delivery, ready int, next string) bool) (page PeekedPage, err *Error) {
 	if e := ch.settleAndFlush(); e != nil {
-		return false, e
+		return page, e
 	}
 	c := ch.conn
-	q, from, err := c.peekSource(name, state, cursor)
+	q, from, err := c.peekSource(a.Source, a.State, a.Cursor)
 	if err != nil {
-		return false, err
+		return page, err
 	}
-	browser := q.browser()
+	browser, counts := q.browser(), q.Counts()
 	browser.SkipBodies = c.onEventLoop()
+	c.pace.Charge(browse.Batch)
 	if from.Stage.Scheduled() {
-		c.pace.Charge(q.Counts().Delayed / delayedPerUnit)
+		c.pace.Charge(counts.Delayed / delayedPerUnit)
 	}
-	browser.Page(&Browse{From: from, Limit: 1}, func(m *Browsed) bool {
-		c.pace.Charge(browse.Batch + m.Size/bytesPerUnit)
+	bytes, sent := 0, true
+	checksTopics := q.role == roleHolder && c.isTopic(a.Source)
+	scanned := browser.Page(&Browse{From: from, Limit: min(max(a.Count, 1), browse.Batch)}, func(m *Browsed) bool {
+		c.pace.Charge(1 + m.Size/bytesPerUnit)
 		err = ch.loadPeeked(q, m)
-		if m.Msg != nil && q.role == roleHolder && c.isTopic(name) && !c.mayReadHeld(q, m.Msg) {
+		if m.Msg != nil && checksTopics && !c.mayReadHeld(q, m.Msg) {
 			err = refuse(AccessRefused, "%s holds a message whose topic user '%s' may not read; browse it instead, which omits such messages",
-				exchangeName(name, q.vhost), c.User())
+				exchangeName(a.Source, q.vhost), c.User())
 		}
-		ok = m.Msg != nil && err == nil
-		if ok {
-			ch.sendPeeked(q, m, send)
+		sent = m.Msg != nil && err == nil && ch.sendPeeked(q, m, counts.Ready, send)
+		if sent {
+			page.Sent++
+			bytes += len(m.Msg.Props()) + m.Size
 		}
-		return false
+		return sent && bytes < maxPeekBytes
 	})
-	return ok, err
+	page.More = scanned.More || !sent
+	if others := browse.Others(q.Contents().Messages, from.Stage); others.Total() > 0 {
+		page.Others = others.String()
+	}
+	if page.Sent > 0 {
+		err = nil
+	}
+	return page, err
 }
 
 // delayedPerUnit prices a peek's search of the delayed messages, of which those in memory are unsorted.
@@ -94,7 +130,7 @@ func (ch *Channel) loadPeeked(q *Queue, m *Browsed) *Error {
 	return nil
 }
 
-func (ch *Channel) sendPeeked(q *Queue, m *Browsed, send func(d *Delivery, ready int, next string)) {
+func (ch *Channel) sendPeeked(q *Queue, m *Browsed, ready int, send func(d *Delivery, ready int, next string) bool) bool {
 	d := Delivery{Msg: m.Msg, Redelivered: m.Redelivered}
 	if _, _, counted := browse.Location(m); q.countsDeliveries() {
 		d.Count = int64(counted)
@@ -103,12 +139,12 @@ func (ch *Channel) sendPeeked(q *Queue, m *Browsed, send func(d *Delivery, ready
 		d.Msg = q.b.withDueHeader(m.Msg, due)
 		defer d.Msg.Release()
 	}
-	ready := q.Counts().Ready
 	ch.peer.Lock()
-	send(&d, ready, browse.After(m).String())
+	sent := send(&d, ready, browse.After(m).String())
 	if ch.peer.Unlock() {
 		ch.conn.begin().touch(ch.peer)
 	}
+	return sent
 }
 
 // withDueHeader returns a copy whose publish would be due at the same time. The caller gets its reference.

@@ -173,16 +173,7 @@ func (x *transfer) endPreview(r *Review) *Error {
 	} else if x.Deed != Copy {
 		source.Note("It passes on %s.", inventory.Messages(x.result.Done))
 	}
-	others := x.from.Contents().Messages
-	switch x.From.Stage {
-	case StageDelayed:
-		others[inventory.Delayed], others[inventory.Retrying], others[inventory.Held] = 0, 0, 0
-	case StageRetrying:
-		others[inventory.Retrying] = 0
-	default:
-		others[inventory.Ready] = 0
-	}
-	if others.Total() > 0 {
+	if others := browse.Others(x.from.Contents().Messages, x.From.Stage); others.Total() > 0 {
 		source.Note("The action skips its messages that are not %s (%s).", x.From.Stage, others)
 	}
 	x.c.b.newOutlook(x.forecast, x.from.vhost, new(routeChange)).addTo(r)

@@ -68,6 +68,10 @@ bench-trash: test-binary .cache/bin/firemq-$(PREVIOUS)
 bench-limits: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test -C test ./quota -run='^$$' -bench=. -benchtime=8x -timeout=30m
 
+## Benchmark: The broker's CPU time for an export, beside that for consuming
+bench-export: test-binary
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./export -run='^$$' -bench=. -benchtime=3x
+
 ## Benchmark: Message groups and delivery rates
 bench-work-queues: rabbitmq test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test -C test ./workqueue -run='^$$' -bench='BlockedKey|ManyKeys|ColdBacklog' -benchtime=2x -timeout=30m

@@ -75,13 +75,14 @@ func publish(r *request, input input[ops.NewMessage]) error {
 	if err != nil {
 		return err
 	}
-	return r.publishConfirmed(func(c *broker.Conn) (*broker.Publish, error) {
+	return r.publishConfirmed("", func(c *broker.Conn) (*broker.Publish, error) {
 		return c.NewPublish(props, x.Name, in.RoutingKey, payload), nil
 	})
 }
 
 // publishConfirmed publishes the message that build returns, and responds whether it was routed.
-func (r *request) publishConfirmed(build func(*broker.Conn) (*broker.Publish, error)) error {
+// Unless onlyQueue is empty, it replaces the routing.
+func (r *request) publishConfirmed(onlyQueue string, build func(*broker.Conn) (*broker.Publish, error)) error {
 	if r.s.opt.Broker.Alarmed() {
 		return r.unavailable("The broker is low on memory or disk: publishing is blocked")
 	}
@@ -105,7 +106,12 @@ func (r *request) publishConfirmed(build func(*broker.Conn) (*broker.Publish, er
 			return err
 		}
 		p.Seq, p.Mandatory = 1, true
-		if e = ch.Publish(p); e == nil {
+		if onlyQueue == "" {
+			e = ch.Publish(p)
+		} else {
+			e = ch.ImportTo([]byte(onlyQueue), p)
+		}
+		if e == nil {
 			_, e = c.EndTurn()
 		}
 		if e == broker.ErrNoSpace || e != nil && e.Kind == broker.ResourceError && c.Limits().Active() {

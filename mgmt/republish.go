@@ -31,7 +31,14 @@ func republish(r *request, input input[ops.EditedCopy]) error {
 		return err
 	}
 	r.auditDetails = []any{"sequence", in.Sequence.Value, "exchange", in.Exchange}
-	return r.publishConfirmed(func(c *broker.Conn) (*broker.Publish, error) {
+	var onlyQueue string
+	if in.KeepRouting {
+		onlyQueue = in.RoutingKey
+		if exchangeSegment(in.Exchange) != "" || onlyQueue == "" {
+			return badRequest("to keep the routing, name a queue: use the exchange amq.default, and the queue as the routing key")
+		}
+	}
+	return r.publishConfirmed(onlyQueue, func(c *broker.Conn) (*broker.Publish, error) {
 		original, err := findOriginal(c, q, in)
 		if err != nil {
 			return nil, err
@@ -51,6 +58,9 @@ func republish(r *request, input input[ops.EditedCopy]) error {
 			if err != nil {
 				return nil, err
 			}
+		}
+		if in.KeepRouting {
+			return c.NewEditedCopy(original, props, string(original.Exchange()), string(original.Key()), payload), nil
 		}
 		return c.NewEditedCopy(original, props, exchangeSegment(in.Exchange), in.RoutingKey, payload), nil
 	})

@@ -47,3 +47,24 @@ func TestRepublish(t *testing.T) {
 	declare()
 	send(c, nil, 404, "browse again")
 }
+
+func TestRepublishKeepsRouting(t *testing.T) {
+	c := start(t)
+	for _, queue := range []string{"q", "bound"} {
+		c.fillQueue(queue, 0, object{})
+		c.want(201, "POST", "/bindings/%2F/e/amq.topic/q/"+queue, object{"routing_key": "#"})
+	}
+	c.publishWith("amq.topic", "order.created", object{})
+	const path = "/queues/%2F/q/messages"
+	body := object{"sequence": 1, "selection": get[api.Browse](c, path).Selection, "exchange": "amq.default", "routing_key": "q", "keep_routing": true}
+	c.addUser("app", "management").grant("/", "^$", "^amq.default$", ".*").want(401, "POST", path+"/republish", body)
+	c.responds("POST "+path+"/republish", body, 200, `"routed":true`)
+	if m := get[api.Browse](c, path).Messages[1]; m.Exchange != "amq.topic" || m.RoutingKey != "order.created" {
+		t.Errorf("the copy is %+v", m)
+	}
+	if n := get[api.Queue](c, "/queues/%2F/bound").Ready; n != 1 {
+		t.Errorf("the other bound queue has %d messages", n)
+	}
+	body["exchange"] = "amq.topic"
+	c.responds("POST "+path+"/republish", body, 400, "name a queue")
+}

@@ -26,6 +26,7 @@ type clientFlags struct {
 	certLogin  bool
 	asJSON     bool              // messages are read or printed with their exact properties
 	properties map[string]string // client properties
+	onlyQueue  string            // see fire.Config
 	cli.TLS
 }
 
@@ -54,6 +55,7 @@ func (f *clientFlags) connect(ctx context.Context, onFlow func(paused bool)) (*f
 	cfg.OnFlow, cfg.CertificateLogin = onFlow, f.certLogin
 	cfg.ClientProperties = f.properties
 	cfg.ExactTypes = f.asJSON
+	cfg.OnlyQueue = f.onlyQueue
 	if f.vhost != "" {
 		cfg.VHost = f.vhost
 	}
@@ -61,6 +63,9 @@ func (f *clientFlags) connect(ctx context.Context, onFlow func(paused bool)) (*f
 	c, err := cfg.Dial(ctx)
 	if err == nil {
 		return c, nil
+	}
+	if errors.Is(err, errors.ErrUnsupported) && f.onlyQueue != "" {
+		return nil, errors.New("the broker is too old for --keep-routing; upgrade it, or omit the flag")
 	}
 	at := f.url
 	if len(cfg.Fallbacks) > 0 { // url.Parse may reject a host list, and could not hide the password

@@ -33,6 +33,7 @@ type pubFlags struct {
 	priority    uint8
 	userID      string
 	allowDrops  bool
+	keepRouting bool
 }
 
 // batch is the messages of one command.
@@ -82,6 +83,9 @@ publishes the first. Each goes to its own exchange and routing key, unless you g
 			if f.userID != "" {
 				return usagef("--user-id needs --json")
 			}
+			if f.keepRouting {
+				return usagef("--keep-routing needs --json")
+			}
 			if c.Flags().Changed("allow-drops") {
 				return usagef("--allow-drops needs --json")
 			}
@@ -107,6 +111,7 @@ publishes the first. Each goes to its own exchange and routing key, unless you g
 	flags.StringVarP(&f.file, "file", "f", "", "read the input from this `file`")
 	flags.BoolVar(&f.asJSON, "json", false, "read messages with their properties, as sub --json prints them")
 	flags.StringVar(&f.userID, "user-id", "", "with --json, the `action` for the property user_id: keep or remove")
+	flags.BoolVar(&f.keepRouting, "keep-routing", false, "with --json and --queue, keep each message's exchange and routing key")
 	flags.BoolVar(&f.allowDrops, "allow-drops", false, "with --json, continue when a full queue drops messages")
 	flags.StringArrayVarP(&f.headers, "header", "H", nil, "message header, as `key=value`; repeatable")
 	flags.StringVar(&f.contentType, "content-type", "", "content type, such as application/json")

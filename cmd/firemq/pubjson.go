@@ -46,6 +46,10 @@ func (f *pubFlags) publishJSON(c *cobra.Command, t terminal, args []string) erro
 		return usagef("--json publishes each message once; omit --count")
 	case !slices.Contains([]string{"", "keep", "remove"}, f.userID):
 		return usagef("--user-id must be keep or remove")
+	case f.keepRouting && (f.queue == "" || f.usesAMQP()):
+		return usagef("--keep-routing needs --queue, and a URL of the FireMQ protocol")
+	case f.keepRouting:
+		f.onlyQueue = f.queue
 	}
 	x.overrides.Mandatory = x.overrides.Mandatory || !c.Flags().Changed("mandatory")
 	if !c.Flags().Changed("allow-drops") {
@@ -111,7 +115,10 @@ func (f *pubFlags) openRereadable(t terminal) (_ *os.File, release func(), err e
 // check returns the line of each message.
 func (x *fileImport) check(file io.Reader) (lines []int, err error) {
 	user := x.loginName()
-	for stored, err := range messagefile.Read(file) {
+	for stored, err := range messagefile.Read(file, x.maxBody()) {
+		if errors.Is(err, messagefile.ErrTooLarge) && !x.usesAMQP() {
+			return nil, fmt.Errorf("%w; use an amqp:// URL", err)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -121,6 +128,14 @@ func (x *fileImport) check(file io.Reader) (lines []int, err error) {
 		lines = append(lines, stored.Line)
 	}
 	return lines, nil
+}
+
+// maxBody returns the size above which no broker accepts a body over the protocol of the URL.
+func (x *fileImport) maxBody() int {
+	if x.usesAMQP() {
+		return messagefile.MaxBody
+	}
+	return cli.MaxBody
 }
 
 // loginName returns the user in the URL, or "" if it is unknown.
@@ -138,7 +153,7 @@ func (x *fileImport) loginName() string {
 func (x *fileImport) checkMessage(m fire.Message, user string) error {
 	header := fmq1.Overhead + len(m.Exchange) + len(m.Key) + len(fmq1.AppendAMQPProps(nil, amqp.PropertyCodec{}.Append(nil, m.Exact)))
 	switch id := m.Exact.UserID; {
-	case m.Exchange == "" && m.Key == "":
+	case m.Exchange == "" && m.Key == "" && !x.keepRouting:
 		return errors.New("the message has no exchange or routing_key; add them, or use --queue")
 	case id != "" && id != user && x.userID == "":
 		return fmt.Errorf("the broker accepts the user_id %q only from that user or an impersonator; add --user-id remove or --user-id keep", id)
@@ -161,8 +176,10 @@ var routingHeaders = []string{"CC", "BCC"}
 func (x *fileImport) convert(stored *messagefile.Message) fire.Message {
 	p, o := &stored.Properties, &x.overrides
 	m := fire.Message{Exchange: stored.Exchange, Key: stored.RoutingKey, Body: stored.Body, Mandatory: o.Mandatory, Exact: p}
-	if x.redirects {
+	if x.redirects && !x.keepRouting {
 		m.Exchange, m.Key = o.Exchange, o.Key
+	}
+	if x.redirects {
 		before := len(p.Headers)
 		p.Headers = slices.DeleteFunc(p.Headers, func(f table.Field) bool { return slices.Contains(routingHeaders, f.Name) })
 		x.removedCC = x.removedCC || len(p.Headers) < before
@@ -199,7 +216,7 @@ func (x *fileImport) publish(ctx context.Context, t terminal, file io.Reader, li
 	changed := errors.New("the file has changed since it was checked")
 	messages := func(yield func(fire.Message, error) bool) {
 		n := 0
-		for stored, err := range messagefile.Read(file) {
+		for stored, err := range messagefile.Read(file, x.maxBody()) {
 			if err != nil || n == len(lines) || stored.Line != lines[n] {
 				yield(fire.Message{}, cmp.Or(err, changed))
 				return

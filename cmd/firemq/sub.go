@@ -144,12 +144,19 @@ func (f *subFlags) look(ctx context.Context, t terminal, c *fire.Client, queue s
 			break
 		}
 	}
-	if n == 0 && f.state == string(fire.Ready) {
+	if f.count > 0 && n == f.count { // the user has asked for a part
+		return nil
+	}
+	omitted, err := c.PeekOmits(ctx, queue, fire.MessageState(f.state))
+	if n == 0 && omitted == "" && f.state == string(fire.Ready) {
 		fmt.Fprintf(t.err, "queue '%s' is empty\n", queue)
 	} else if n == 0 {
 		fmt.Fprintf(t.err, "'%s' has no %s messages\n", queue, f.state)
 	}
-	return nil
+	if omitted != "" {
+		fmt.Fprintf(t.err, "not printed: %s; see --state and firemq ctl browse\n", omitted)
+	}
+	return err
 }
 
 // print writes one message in one write.

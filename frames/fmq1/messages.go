@@ -72,6 +72,7 @@ type OK struct {
 	Empty     bool    `msg:"empty,omitempty"`
 	Offset    *uint64 `msg:"offset,omitempty"`    // where a subscription to a stream starts
 	StreamID  uint64  `msg:"stream_id,omitempty"` // of that stream
+	Others    string  `msg:"others,omitempty"`    // describes the messages that a peek's state excludes
 }
 
 // ServerError refuses a request, or the connection when Fatal (op 0x07).
@@ -206,11 +207,20 @@ type Get struct {
 	// without the capability finds no queue and removes nothing.
 	Peek   string `msg:"peek,omitempty"`
 	Cursor string `msg:"cursor,omitempty"` // of the previous peek; empty: the head of the queue
-	State  string `msg:"state,omitempty"`  // of the messages of a peek (CapPeekState); empty: ready
+	State  string `msg:"state,omitempty"`  // of the messages of a peek (CapPeekPages); empty: ready
+	// Count asks for a page (CapPeekPages): up to that many get_ok frames, and then an ok.
+	Count uint32 `msg:"count,omitempty"`
 }
 
-// CapPeekState is the capability of Get.State. A server lists it if the client does.
-const CapPeekState = "peek-state"
+// CapPeekPages is the capability of Get.State and Get.Count. A server lists it if the client does.
+const CapPeekPages = "peek-pages"
+
+// With CapOnlyQueue, the client property OnlyQueueProperty names the queue that receives all publishes
+// of the connection. A server lists the capability if the client does.
+const (
+	CapOnlyQueue      = "only-queue"
+	OnlyQueueProperty = "only_queue"
+)
 
 // CapPeek is the capability of Get.Peek. A server lists it if the client does.
 const CapPeek = "peek"

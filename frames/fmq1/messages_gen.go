@@ -1268,6 +1268,12 @@ func (z *Get) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "State")
 				return
 			}
+		case "count":
+			z.Count, bts, err = msgp.ReadUint32Bytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Count")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1471,8 +1477,8 @@ func (z *Hello) Msgsize() (s int) {
 func (z *OK) MarshalMsg(b []byte) (o []byte, err error) {
 	o = msgp.Require(b, z.Msgsize())
 	// check for omitted fields
-	zb0001Len := uint32(7)
-	var zb0001Mask uint8 /* 7 bits */
+	zb0001Len := uint32(8)
+	var zb0001Mask uint8 /* 8 bits */
 	_ = zb0001Mask
 	if z.RID == 0 {
 		zb0001Len--
@@ -1501,6 +1507,10 @@ func (z *OK) MarshalMsg(b []byte) (o []byte, err error) {
 	if z.StreamID == 0 {
 		zb0001Len--
 		zb0001Mask |= 0x40
+	}
+	if z.Others == "" {
+		zb0001Len--
+		zb0001Mask |= 0x80
 	}
 	// variable map header, size zb0001Len
 	o = append(o, 0x80|uint8(zb0001Len))
@@ -1545,6 +1555,11 @@ func (z *OK) MarshalMsg(b []byte) (o []byte, err error) {
 			// string "stream_id"
 			o = append(o, 0xa9, 0x73, 0x74, 0x72, 0x65, 0x61, 0x6d, 0x5f, 0x69, 0x64)
 			o = msgp.AppendUint64(o, z.StreamID)
+		}
+		if (zb0001Mask & 0x80) == 0 { // if not omitted
+			// string "others"
+			o = append(o, 0xa6, 0x6f, 0x74, 0x68, 0x65, 0x72, 0x73)
+			o = msgp.AppendString(o, z.Others)
 		}
 	}
 	return
@@ -1625,6 +1640,12 @@ func (z *OK) UnmarshalMsg(bts []byte) (o []byte, err error) {
 				err = msgp.WrapError(err, "StreamID")
 				return
 			}
+		case "others":
+			z.Others, bts, err = msgp.ReadStringBytes(bts)
+			if err != nil {
+				err = msgp.WrapError(err, "Others")
+				return
+			}
 		default:
 			bts, err = msgp.Skip(bts)
 			if err != nil {
@@ -1645,7 +1666,7 @@ func (z *OK) Msgsize() (s int) {
 	} else {
 		s += msgp.Uint64Size
 	}
-	s += 10 + msgp.Uint64Size
+	s += 10 + msgp.Uint64Size + 7 + msgp.StringPrefixSize + len(z.Others)
 	return
 }
 

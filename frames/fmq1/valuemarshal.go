@@ -59,13 +59,16 @@ func (z Get) MarshalMsg(b []byte) ([]byte, error) {
 	if z.State != "" {
 		b = msgp.AppendString(appendKey(b, at, "state"), z.State)
 	}
+	if z.Count != 0 {
+		b = msgp.AppendUint32(appendKey(b, at, "count"), z.Count)
+	}
 	return b, nil
 }
 
 // Msgsize returns an upper bound of the encoded size.
 func (z Get) Msgsize() int {
-	const keys = len("\x86\xa3rid\xa5queue\xa6no_ack\xa4peek\xa6cursor\xa5state")
-	return keys + msgp.Uint64Size + msgp.BoolSize + 4*msgp.StringPrefixSize +
+	const keys = len("\x87\xa3rid\xa5queue\xa6no_ack\xa4peek\xa6cursor\xa5state\xa5count")
+	return keys + msgp.Uint64Size + msgp.Uint32Size + msgp.BoolSize + 4*msgp.StringPrefixSize +
 		len(z.Queue) + len(z.Peek) + len(z.Cursor) + len(z.State)
 }
 

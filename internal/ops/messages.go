@@ -212,6 +212,7 @@ type EditedCopy struct {
 	StoredAt        Raw[int64]             `json:"stored_at" is:"nullable audited" doc:"Required for a stream"`
 	Exchange        string                 `json:"exchange" is:"required audited"`
 	RoutingKey      string                 `json:"routing_key" is:"required secret"`
+	KeepRouting     bool                   `json:"keep_routing" is:"audited" doc:"The copy keeps its exchange and routing key. The two fields above must name a queue."`
 	Properties      Raw[MessageProperties] `json:"properties" is:"secret" doc:"A JSON merge patch"`
 	Payload         Raw[string]            `json:"payload" is:"secret"`
 	PayloadEncoding Raw[string]            `json:"payload_encoding" is:"audited" enum:"string,base64"`

@@ -43,6 +43,10 @@ type Config struct {
 	// ExactTypes is for tools that copy messages. It keeps the header types of AMQP 0-9-1, such as int32
 	// and timestamp, in Delivery.ExactProperties. Publishing then needs Message.Exact and Reconnect.Off.
 	ExactTypes bool
+	// OnlyQueue is for tools that restore messages. This queue receives every publish in place of the
+	// exchange's bindings, and the messages keep their exchange and routing key. The user must be
+	// permitted to publish to that exchange and to amq.default.
+	OnlyQueue string
 
 	// Fallbacks are the other nodes of a cluster, as host:port. The client tries Addr and these in
 	// turn. They share 10 s, or the shorter time that Dial's context allows.

@@ -17,19 +17,19 @@ import (
 
 // link is one connection to the broker. A Client has one at a time, and another when it reconnects.
 type link struct {
-	conn        net.Conn      // immutable
-	id          string        // immutable
-	server      string        // immutable
-	maxFrame    uint32        // immutable
-	maxInput    uint32        // immutable; the largest frame from the broker
-	compressed  bool          // immutable
-	heartbeat   time.Duration // immutable; 0: none
-	hasStreams  bool          // immutable
-	exact       bool          // immutable
-	canPeek     bool          // immutable
-	peeksStates bool          // immutable
-	since       time.Time     // immutable
-	in          *input        // owned by who reads
+	conn       net.Conn      // immutable
+	id         string        // immutable
+	server     string        // immutable
+	maxFrame   uint32        // immutable
+	maxInput   uint32        // immutable; the largest frame from the broker
+	compressed bool          // immutable
+	heartbeat  time.Duration // immutable; 0: none
+	hasStreams bool          // immutable
+	exact      bool          // immutable
+	canPeek    bool          // immutable
+	peeksPages bool          // immutable
+	since      time.Time     // immutable
+	in         *input        // owned by who reads
 
 	reads, writes atomic.Uint64 // system calls that moved bytes; for heartbeats
 	done          chan struct{} // closed when the Client has given it up

@@ -50,17 +50,23 @@ func (l *link) login(c *Config) error {
 	for key, value := range c.ClientProperties {
 		info.Set(key, table.StringValue(value))
 	}
+	if c.OnlyQueue != "" {
+		info.Set(fmq1.OnlyQueueProperty, table.StringValue(c.OnlyQueue))
+	}
 	hello := fmq1.Hello{
 		Ver: fmq1.Version, VHost: c.VHost, Auth: c.auth(),
 		Heartbeat: uint32(c.Heartbeat / time.Second), Client: fmq1.AppendTable(nil, info),
 		Caps: []string{
 			"confirms", "credit", "mandatory", fmq1.CapPeek, fmq1.CapStreams, fmq1.CapRelease, fmq1.CapFlowPermits, fmq1.CapStreamID,
-			fmq1.CapPeekState,
+			fmq1.CapPeekPages,
 		},
 		MaxDelivery: fmq1.MaxDelivery,
 	}
 	if c.ExactTypes {
 		hello.Caps = append(hello.Caps, fmq1.CapAMQPProps)
+	}
+	if c.OnlyQueue != "" {
+		hello.Caps = append(hello.Caps, fmq1.CapOnlyQueue)
 	}
 	login := c.loginOptions().Begin(&hello)
 	if _, err := l.conn.Write(fmq1.Append(c.preface(), fmq1.OpHello, &hello)); err != nil {
@@ -99,7 +105,10 @@ func (l *link) login(c *Config) error {
 			l.hasStreams = slices.Contains(w.Caps, fmq1.CapStreams)
 			l.exact = slices.Contains(w.Caps, fmq1.CapAMQPProps)
 			l.canPeek = slices.Contains(w.Caps, fmq1.CapPeek)
-			l.peeksStates = slices.Contains(w.Caps, fmq1.CapPeekState)
+			l.peeksPages = slices.Contains(w.Caps, fmq1.CapPeekPages)
+			if c.OnlyQueue != "" && !slices.Contains(w.Caps, fmq1.CapOnlyQueue) { // it would route the messages
+				return fmt.Errorf("OnlyQueue: %w by this broker version; upgrade the broker", errors.ErrUnsupported)
+			}
 			l.id, l.server = w.ConnID, w.Server.Name+" "+w.Server.Version
 			l.maxFrame, l.heartbeat = w.MaxFrame, time.Duration(w.Heartbeat)*time.Second
 			return nil

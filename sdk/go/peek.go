@@ -1,6 +1,7 @@
 package fire
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,33 +32,62 @@ const (
 // that its publisher has delayed has its due time in the header x-delay-until.
 func (c *Client) PeekIn(ctx context.Context, source string, state MessageState) iter.Seq2[*Delivery, error] {
 	return func(yield func(*Delivery, error) bool) {
-		for cursor := ""; ; {
-			supported := true
-			r, err := c.do(ctx, &call{op: fmq1.OpGet, noAck: true, build: func(rid uint64) fmq1.Header {
-				get := &fmq1.Get{RID: rid, Peek: source, Cursor: cursor}
-				if state != Held {
-					get.Peek = c.topology.queue(source)
-				}
-				if state != Ready {
-					get.State = string(state)
-				}
-				supported = c.link == nil || c.link.canPeek && (state == Ready || c.link.peeksStates)
-				return get
-			}})
-			if !supported { // such a broker may have answered with a ready message
-				err = fmt.Errorf("peek: %w by this broker version; upgrade the broker", errors.ErrUnsupported)
-			}
+		// The pages grow, so that a caller who wants one message does not load many.
+		const maxPage = 256
+		for cursor, count := "", uint32(1); ; count = min(4*count, maxPage) {
+			r, err := c.peek(ctx, source, state, cursor, count)
 			if err != nil {
 				yield(nil, err)
 				return
 			}
-			if r.got == nil {
+			for _, d := range r.page {
+				d.Tag = 0
+				if !yield(d, nil) {
+					return
+				}
+			}
+			if r.ok.Empty {
 				return
 			}
-			r.got.Tag, cursor = 0, r.cursor
-			if !yield(r.got, nil) {
-				return
-			}
+			cursor = cmp.Or(r.cursor, cursor)
 		}
 	}
+}
+
+// PeekOmits describes the messages that PeekIn omits because they are in another state, as in
+// "1 unacknowledged, 5 delayed". The result is empty if there are none, or if the broker is too old.
+func (c *Client) PeekOmits(ctx context.Context, source string, state MessageState) (string, error) {
+	r, err := c.peek(ctx, source, state, "", 1)
+	return r.ok.Others, err
+}
+
+// peek returns a page. From a broker without pages, it has at most one message.
+func (c *Client) peek(ctx context.Context, source string, state MessageState, cursor string, count uint32) (reply, error) {
+	supported := true
+	w := &call{op: fmq1.OpGet, noAck: true}
+	w.build = func(rid uint64) fmq1.Header {
+		get := &fmq1.Get{RID: rid, Peek: source, Cursor: cursor, Count: count}
+		if state != Held {
+			get.Peek = c.topology.queue(source)
+		}
+		if state != Ready {
+			get.State = string(state)
+		}
+		w.paged, w.partial = c.link != nil && c.link.peeksPages, reply{}
+		if !w.paged {
+			get.Count = 0
+		}
+		supported = c.link == nil || c.link.canPeek && (state == Ready || w.paged)
+		return get
+	}
+	r, err := c.do(ctx, w)
+	c.mu.Lock() // a reconnection can still call build after ctx has ended
+	defer c.mu.Unlock()
+	if !supported { // such a broker may have answered with a ready message
+		return reply{}, fmt.Errorf("peek: %w by this broker version; upgrade the broker", errors.ErrUnsupported)
+	}
+	if r.got != nil {
+		r.page = []*Delivery{r.got}
+	}
+	return r, err
 }

@@ -51,7 +51,8 @@ type reply struct {
 	got *Delivery // get_ok
 	err error
 
-	cursor string // get_ok of a peek
+	cursor string      // of the last get_ok of a peek
+	page   []*Delivery // the get_ok frames before the ok of a paged peek
 }
 
 // call is a request that waits for its answer. Its functions are called with mu held.
@@ -60,6 +61,9 @@ type call struct {
 	build func(rid uint64) fmq1.Header // makes the header, again after a reconnection
 	ok    func(*fmq1.OK)               // what happens when the broker carried it out; nil: nothing
 	noAck bool                         // of a get
+
+	paged   bool  // get_ok frames precede the ok; build sets it
+	partial reply // those frames so far
 
 	needsStreams bool // an older broker would ignore the fields or close the connection
 
@@ -175,6 +179,13 @@ func (c *Client) answer(f fmq1.Frame) error {
 				c.release(r.got.Tag)
 			}
 		}
+	}
+	if w.paged && r.got != nil {
+		w.partial.page, w.partial.cursor = append(w.partial.page, r.got), r.cursor
+		return nil
+	}
+	if w.paged {
+		r.page, r.cursor = w.partial.page, w.partial.cursor
 	}
 	delete(c.calls, rid)
 	if w.then == nil && c.link != nil {

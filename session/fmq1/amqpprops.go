@@ -22,9 +22,7 @@ func (s *Session) publishAsAMQP(p *wire.Publish, body []byte) {
 	}
 	args := s.conn.NewPublish(&props, string(p.Exchange), string(p.Key), body)
 	args.Seq, args.Mandatory = p.Seq, p.Mandatory
-	if e := s.ch.Publish(args); e != nil {
-		s.refuse(p.Seq, refused(e))
-	}
+	s.submit(args)
 }
 
 // amqpMaps returns the props and the empty headers of a delivery.

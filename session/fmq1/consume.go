@@ -106,14 +106,12 @@ func (s *Session) getOne(f wire.Frame) {
 	if !s.decode(f, &m) || !s.names(m.RID, m.Queue, m.Peek) {
 		return
 	}
-	s.get = getting{rid: m.RID}
-	var ok bool
-	var e *broker.Error
 	if m.Peek != "" {
-		ok, e = s.ch.PeekIn(m.Peek, m.State, m.Cursor, s.stagePeek)
-	} else {
-		ok, e = s.ch.Get(m.Queue, m.NoAck, s.sendGet)
+		s.peek(m)
+		return
 	}
+	s.get = getting{rid: m.RID}
+	ok, e := s.ch.Get(m.Queue, m.NoAck, s.sendGet)
 	switch {
 	case s.failed(m.RID, e):
 	case !ok && s.ch.RetryGet():
@@ -122,19 +120,11 @@ func (s *Session) getOne(f wire.Frame) {
 	case !ok:
 		s.reply(wire.OK{RID: m.RID, Empty: true})
 	case s.get.tooLarge != 0:
-		if m.Peek == "" {
-			s.failed(0, s.giveBack(s.get.tag))
-		}
+		s.failed(0, s.giveBack(s.get.tag))
 		s.fail(m.RID, misfit(s.get.tooLarge, s.maxDelivery))
 	default:
 		s.peer.Replied()
 	}
-}
-
-// stagePeek is the send function of Channel.Peek, called with the outbox locked.
-func (s *Session) stagePeek(d *broker.Delivery, ready int, next string) {
-	s.get.cursor = []byte(next)
-	s.stageGet(d, ready)
 }
 
 // giveBack requeues a delivery that could not be sent.

@@ -17,7 +17,7 @@ var capabilities = []string{"confirms", "credit", "mandatory", "exchange-binding
 // optionalCapabilities are listed only to a client that lists them.
 var optionalCapabilities = []string{
 	wire.CapPeek, wire.CapStreams, wire.CapUpdateSecret, wire.CapRelease, wire.CapFlowPermits, wire.CapStreamID, wire.CapUTF8,
-	wire.CapAMQPProps, wire.CapPeekState,
+	wire.CapAMQPProps, wire.CapPeekPages, wire.CapOnlyQueue,
 }
 
 // needsUTF8 includes the SDKs from before wire.CapUTF8 that cannot represent other text.
@@ -137,6 +137,9 @@ func (s *Session) finishLogin(m *wire.Hello, signature string) {
 	s.release = slices.Contains(m.Caps, wire.CapRelease)
 	s.streamID = slices.Contains(m.Caps, wire.CapStreamID)
 	s.amqpProps = slices.Contains(m.Caps, wire.CapAMQPProps)
+	if name, _ := s.peer.Info.Properties.Get(wire.OnlyQueueProperty); name.Str != "" && slices.Contains(m.Caps, wire.CapOnlyQueue) {
+		s.onlyQueue = []byte(name.Str)
+	}
 	s.permits.supported = slices.Contains(m.Caps, wire.CapFlowPermits)
 	if needsUTF8(m.Caps, s.peer.Info.Properties) {
 		s.text = new(escapers)

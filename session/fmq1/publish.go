@@ -95,7 +95,17 @@ func (s *Session) publish(f wire.Frame) {
 	if cap(s.props) > keptScratch {
 		s.props = nil
 	}
-	if e := s.ch.Publish(&s.args); e != nil {
+	s.submit(&s.args)
+}
+
+func (s *Session) submit(p *broker.Publish) {
+	var e *broker.Error
+	if s.onlyQueue == nil {
+		e = s.ch.Publish(p)
+	} else {
+		e = s.ch.ImportTo(s.onlyQueue, p)
+	}
+	if e != nil {
 		s.refuse(p.Seq, refused(e))
 	}
 }

@@ -78,6 +78,7 @@ type Session struct {
 	streamID   bool         // likewise wire.CapStreamID
 	amqpProps  bool         // likewise wire.CapAMQPProps
 	compressed bool         // memory is reserved for wire.CapZstd
+	onlyQueue  []byte       // nil without wire.CapOnlyQueue
 	scram      *scramLogin  // nil unless the client's proof is due
 	conn       *broker.Conn // immutable from the welcome on
 	ch         *broker.Channel

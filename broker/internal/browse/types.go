@@ -102,3 +102,16 @@ func PublishersDue(m *Browsed) int64 {
 	}
 	return m.Due
 }
+
+// Others returns the messages of an inventory that are not in a ready or scheduled stage.
+func Others(all inventory.Inventory, s Stage) inventory.Inventory {
+	switch s {
+	case StageDelayed:
+		all[inventory.Delayed], all[inventory.Retrying], all[inventory.Held] = 0, 0, 0
+	case StageRetrying:
+		all[inventory.Retrying] = 0
+	default:
+		all[inventory.Ready] = 0
+	}
+	return all
+}

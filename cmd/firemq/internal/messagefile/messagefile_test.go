@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"math"
 	"reflect"
@@ -21,7 +22,7 @@ import (
 )
 
 func readAll(file string) (list []*Message, err error) {
-	for m, err := range Read(strings.NewReader(file)) {
+	for m, err := range Read(strings.NewReader(file), MaxBody) {
 		if err != nil {
 			return list, err
 		}
@@ -204,5 +205,31 @@ func TestResultsTellUnconfirmedFromUnsent(t *testing.T) {
 	const want = "line 3: refused; confirmed: 2 of 5 messages; unconfirmed lines: 3, 7-9; nothing was sent from line 9"
 	if r.Next() || r.Explain(refused).Error() != want {
 		t.Error(r.Explain(refused))
+	}
+}
+
+// endless is a body that never ends.
+type endless struct{ read int }
+
+func (r *endless) Read(p []byte) (int, error) {
+	for i := range p {
+		p[i] = 'x'
+	}
+	r.read += len(p)
+	return len(p), nil
+}
+
+func TestOversizedBodyIsNotBuffered(t *testing.T) {
+	const limit = 300_000
+	var body endless
+	for _, err := range Read(io.MultiReader(strings.NewReader(`{"body": "`), &body), limit) {
+		if !errors.Is(err, ErrTooLarge) || body.read > 2*limit+maxMetadata {
+			t.Errorf("%v after %d bytes", err, body.read)
+		}
+	}
+	for m, err := range Read(strings.NewReader(`{"body": "`+strings.Repeat(`\u0001`, limit)+`"}`), limit) {
+		if err != nil || len(m.Body) != limit {
+			t.Errorf("a body of escapes within the limit: %v", err)
+		}
 	}
 }

@@ -3,6 +3,7 @@ package messagefile
 import (
 	"bufio"
 	"bytes"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,18 +16,27 @@ import (
 )
 
 const (
-	// maxObject holds the largest body that a broker can accept, in base64.
+	// MaxBody is the largest body that a broker can be configured to accept.
+	MaxBody = 512 << 20
+	// maxObject bounds the JSON of a message, whose escapes and spaces are no part of its size.
 	maxObject = 1 << 30
+	// maxMetadata is the room for the other fields, in JSON.
+	maxMetadata = 1 << 20
 	// maxNesting is far above the limit of headers, for bodies that are JSON.
 	maxNesting = 1000
 )
 
-// Read iterates over the messages of a file, and keeps only one in memory. An error names its line,
-// and ends the iteration.
-func Read(r io.Reader) iter.Seq2[*Message, error] {
+// ErrTooLarge is the cause of the error for a message above the limit of Read.
+var ErrTooLarge = errors.New("the message exceeds")
+
+// Read iterates over the messages of a file, and keeps only one in memory. It stops reading a message
+// as soon as its body must exceed maxBody, so the caller checks the exact size. An error names its
+// line, and ends the iteration.
+func Read(r io.Reader, maxBody int) iter.Seq2[*Message, error] {
 	return func(yield func(*Message, error) bool) {
 		// Windows PowerShell redirects output as UTF-16.
-		s := scanner{in: bufio.NewReader(transform.NewReader(r, unicode.BOMOverride(transform.Nop))), line: 1}
+		s := scanner{in: bufio.NewReader(transform.NewReader(r, unicode.BOMOverride(transform.Nop))), line: 1, maxBody: maxBody}
+		s.maxText = base64.StdEncoding.EncodedLen(maxBody) + maxMetadata
 		for {
 			m, err := s.next()
 			if err == io.EOF {
@@ -51,6 +61,10 @@ type scanner struct {
 	start   int // the first line of the current object; 0 between objects
 	inArray bool
 	object  []byte
+
+	maxBody int
+	maxText int // of a message with such a body in base64, without padding
+	padding int // the bytes of object that may vanish in decoding
 }
 
 func (s *scanner) locate(err error) error {
@@ -120,7 +134,7 @@ func (s *scanner) nextIs(c byte) bool {
 
 // readObject reads the rest of an object.
 func (s *scanner) readObject() error {
-	s.object = append(s.object[:0], '{')
+	s.object, s.padding = append(s.object[:0], '{'), 0
 	open := []map[string]bool{{}} // the keys of each unfinished object
 	var lastString []byte
 	for previous := byte('{'); len(open) > 0; {
@@ -131,8 +145,10 @@ func (s *scanner) readObject() error {
 		switch c {
 		case '\n':
 			s.line++
+			s.padding++
 			continue
 		case ' ', '\t', '\r':
+			s.padding++
 			continue
 		case '"':
 			lastString, err = s.readString()
@@ -191,6 +207,10 @@ func (s *scanner) readString() ([]byte, error) {
 				return nil, errors.New("the text is not UTF-8; save the file as UTF-8")
 			}
 			return content, nil
+		case escaped && c == 'u':
+			s.padding += len(`\u0000`) - 1
+		case escaped:
+			s.padding++
 		}
 		escaped = c == '\\' && !escaped
 	}
@@ -200,6 +220,9 @@ func (s *scanner) readString() ([]byte, error) {
 func (s *scanner) readByte() (byte, error) {
 	if len(s.object) == maxObject {
 		return 0, errors.New("the message exceeds 1 GiB of JSON")
+	}
+	if len(s.object)-s.padding > s.maxText {
+		return 0, fmt.Errorf("%w %d bytes", ErrTooLarge, s.maxBody)
 	}
 	c, err := s.in.ReadByte()
 	if c == 0 && err == nil {
