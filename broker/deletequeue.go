@@ -27,10 +27,16 @@ func (c *Conn) DeleteQueue(name string, ifUnused, ifEmpty bool) (int, *Error) {
 	if e := c.rights.Guard().CheckDeletion(guard.Queue(name)); e != nil {
 		return 0, e
 	}
+	c.review.addStranded(c.b, c.vhost.name, routeChange{queues: []string{name}})
+	return c.deletePermitted(q, ifUnused, ifEmpty)
+}
+
+// deletePermitted is DeleteQueue after the checks of permissions.
+func (c *Conn) deletePermitted(q *Queue, ifUnused, ifEmpty bool) (int, *Error) {
+	name := q.name
 	if q.durable {
 		defer c.promiseAll()
 	}
-	c.review.addStranded(c.b, c.vhost.name, routeChange{queues: []string{name}})
 	readByGroup := ifUnused && c.b.hubs.groupMembers(q) > 0
 	n, e := c.b.deleteQueueIf(q, c.begin(), c.deleter(), func() *Error {
 		switch {

@@ -89,7 +89,8 @@ func (c *Conn) PlanAlterKafkaPartitions(t *KafkaTopic, key string, byValue map[s
 	})
 }
 
-// Apply makes the change through an internal connection. Any goroutine may call it.
+// Apply makes the change through an internal connection. Any goroutine may call it. A deletion and a
+// change of settings submit to the review that is attached to the client.
 func (t *TopicChange) Apply() {
 	if t.apply == nil {
 		return
@@ -105,7 +106,7 @@ func (t *TopicChange) Apply() {
 		t.err = refuse(NotAllowed, "vhost %s not found", v.name)
 		return
 	}
-	admin.principal = t.client
+	admin.principal, admin.review = t.client, t.client.review
 	t.err = t.apply(admin)
 	admin.EndTurn()
 	t.took = time.Since(began)

@@ -69,6 +69,12 @@ func (r *Review) approvePurge(q *Queue, trashID uint64) *Error {
 	if r == nil {
 		return nil
 	}
+	r.addPurge(q, trashID)
+	return r.Approve()
+}
+
+// addPurge requires q.mu.
+func (r *Review) addPurge(q *Queue, trashID uint64) {
 	all := q.contents()
 	e := Effect{Object: all.Object, Lost: all.Messages.Waiting()}
 	if n := all.Messages[inventory.Unacked]; n > 0 {
@@ -77,7 +83,7 @@ func (r *Review) approvePurge(q *Queue, trashID uint64) *Error {
 	if e.Lost.Total() > 0 {
 		r.noteMessageUndo(q, trashID)
 	}
-	return r.Approve(e)
+	r.Add(e)
 }
 
 // addVHost adds the deletion of a vhost. Like the next methods, it locks the topology and queues.
@@ -102,10 +108,18 @@ func (r *Review) addExchange(c *Conn, name string, partitions ...string) {
 		e.Note("They are dropped when they are due, unless the exchange is declared and bound again.")
 	}
 	r.Add(e)
+	r.addPartitions(c, name, partitions)
+}
+
+// addPartitions adds the deletion of streams. exchange is deleted with them, unless it is empty.
+func (r *Review) addPartitions(c *Conn, exchange string, partitions []string) {
+	if r == nil {
+		return
+	}
 	for _, partition := range slices.Compact(slices.Sorted(slices.Values(partitions))) {
 		if q, exists := c.b.Queue(c.vhost.name, partition); exists && q.IsStream() {
 			r.Add(q.Contents().Deletion())
 		}
 	}
-	r.addStranded(c.b, c.vhost.name, routeChange{exchange: name, queues: partitions})
+	r.addStranded(c.b, c.vhost.name, routeChange{exchange: exchange, queues: partitions})
 }

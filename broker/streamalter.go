@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/firemq/firemq/broker/internal/catalog"
+	"github.com/firemq/firemq/broker/internal/inventory"
 	"github.com/firemq/firemq/broker/internal/streams"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
@@ -28,19 +29,70 @@ func (q *Queue) ownSettings() *policy.Settings {
 	return q.own
 }
 
-// alterStreams sets arguments in the form of CreateStream. An empty value removes an argument.
-// The caller has checked the permissions. Error: PreconditionFailed.
-func (c *Conn) alterStreams(queues []*Queue, changes map[string]string) *Error {
-	var added table.Table
-	named := make(map[string]bool, len(changes))
+// argumentChange sets and removes arguments of streams.
+type argumentChange struct {
+	added table.Table
+	named map[string]bool
+}
+
+// parseArgumentChange takes arguments in the form of CreateStream. An empty value removes an argument.
+func parseArgumentChange(changes map[string]string) argumentChange {
+	a := argumentChange{named: make(map[string]bool, len(changes))}
 	for _, key := range slices.Sorted(maps.Keys(changes)) {
 		f := streams.ParseArgument(key, changes[key])
-		named[f.Name] = true
+		a.named[f.Name] = true
 		if changes[key] != "" {
-			added = append(added, f)
+			a.added = append(a.added, f)
 		}
 	}
-	if e := c.b.checkCleanup(added, "a stream"); e != nil {
+	return a
+}
+
+func (a argumentChange) applyTo(args table.Table) table.Table {
+	kept := slices.DeleteFunc(slices.Clone(args), func(f table.Field) bool { return a.named[f.Name] })
+	return append(kept, a.added...)
+}
+
+// approveAlteration submits the messages that a topic would lose under other arguments. It can read from disk.
+func (r *Review) approveAlteration(b *Broker, t *KafkaTopic, changes map[string]string) *Error {
+	if r == nil {
+		return nil
+	}
+	a, queues := parseArgumentChange(changes), t.Online()
+	if e := b.checkCleanup(a.added, "a stream"); e != nil {
+		return e
+	}
+	effect := Effect{Object: Object{Kind: inventory.Topic, VHost: queues[0].vhost, Name: t.Name}}
+	for _, q := range queues {
+		old := q.stream.Settings()
+		d := old.Declaration
+		d.Args = a.applyTo(d.Args)
+		own, bad := policy.Parse(d.Args, policy.Properties{Durable: true}, queueName(q.name, q.vhost))
+		if bad != nil {
+			return refuse(PreconditionFailed, "%s", bad.Text)
+		}
+		d.Own = &own
+		settings, lost := q.stream.PreviewDeclaration(d)
+		effect.Lost[inventory.Stored] += lost
+		if settings.Compacts && !old.Compacts {
+			effect.AtRisk += max(q.Contents().Messages.Total()-lost, 0)
+		}
+	}
+	if effect.AtRisk > 0 {
+		effect.Note("Compaction will keep only the newest message of each key among %s.", inventory.Messages(effect.AtRisk))
+	}
+	if effect.Lost.Total()+effect.AtRisk > 0 {
+		r.noteMessageUndo(queues[0], 0)
+	}
+	r.Predicted = true
+	return r.Approve(effect)
+}
+
+// alterStreams takes the changes of parseArgumentChange. The caller has checked the permissions.
+// Error: PreconditionFailed.
+func (c *Conn) alterStreams(queues []*Queue, changes map[string]string) *Error {
+	a := parseArgumentChange(changes)
+	if e := c.b.checkCleanup(a.added, "a stream"); e != nil {
 		return e
 	}
 	c.costly()
@@ -50,8 +102,7 @@ func (c *Conn) alterStreams(queues []*Queue, changes map[string]string) *Error {
 	var steps []*change
 	for _, q := range queues {
 		d := q.definition()
-		kept := slices.DeleteFunc(slices.Clone(d.Args), func(f table.Field) bool { return named[f.Name] })
-		d.Args = append(kept, added...)
+		d.Args = a.applyTo(d.Args)
 		if e := checkArguments(d.Args, func() string { return queueName(q.name, q.vhost) }); e != nil {
 			return e
 		}

@@ -33,10 +33,15 @@ func (v *kafkaViewer) close() {
 }
 
 func (v *kafkaViewer) sees(resource acl.Resource, name string) bool {
+	return v.may(acl.Describe, resource, name)
+}
+
+// may is for the operations that only read.
+func (v *kafkaViewer) may(op acl.Operation, resource acl.Resource, name string) bool {
 	if v.conn == nil {
-		return !v.guard.Decide(resource, name).Denied.Has(acl.Describe)
+		return !v.guard.Decide(resource, name).Denied.Has(op)
 	}
-	return v.conn.Rights().Admits(v.s.kafkaRequest(acl.Describe, resource, name))
+	return v.conn.Rights().Admits(v.s.kafkaRequest(op, resource, name))
 }
 
 func (v *kafkaViewer) seesGroup(id string) bool { return v.sees(acl.Group, id) }

@@ -108,6 +108,8 @@ type Options struct {
 	KafkaVHost string
 	// KafkaPermissionPrefixes is kafka.Options.PermissionPrefixes.
 	KafkaPermissionPrefixes bool
+	// KafkaOptions returns the options of Kafka sessions, which have the defaults of topics.
+	KafkaOptions func() kafka.Options // may be nil
 	// EntryNode returns the cluster node that forwards the client with this local address, or "".
 	EntryNode func(local net.Addr) string // may be nil
 

@@ -85,6 +85,10 @@ var destructiveActions = []struct {
 	{"DELETE /exchanges/%2F/later/contents", nil, 3, "loses 3 messages"},
 	{"DELETE /exchanges/%2F/later", nil, 3, "is deleted with 3 messages (3 held until due)"},
 	{"DELETE /stream/super-streams/%2F/topic", nil, 2, "Stream 'topic-0' in vhost '/' is deleted with 1 message"},
+	{"DELETE /kafka/topics/%2F/topic", nil, 2, "Stream 'topic-0' in vhost '/' is deleted with 1 message"},
+	{"POST /kafka/topics/%2F/topic/settings", object{"settings": object{"cleanup.policy": "compact"}}, 0, "Compaction will keep"},
+	{"DELETE /bulk/%2F/queues?pattern=^(q|states)$", nil, 11, "is deleted with 6 messages"},
+	{"DELETE /bulk/%2F/queues/contents?pattern=^(q|states)$", nil, 10, "loses 5 messages"},
 	{"DELETE /vhosts/%2F", nil, 16, "Queue 'states'"},
 	{"POST /mqtt/retained/%2F/delete", object{"topic_filter": "#"}, 0, "loses no messages"},
 	{"POST /queues/%2F/q/messages/delete", object{"all": true, "limit": 4}, 4, "loses 4 messages"},
@@ -106,6 +110,11 @@ var destructiveActions = []struct {
 	{"POST /definitions", object{"vhosts": []object{{"name": "new"}}, "policies": []object{lengthPolicy("new", 3, 3)}}, 2, "'new' takes over"},
 	{"POST /all-configuration", object{"policies": []object{lengthPolicy("new", 3, 3)}}, 2, "'new' takes over"},
 	{"POST /definitions/%2F", object{"policies": []object{lengthPolicy("low", 3, 1), lengthPolicy("high", 4, 4)}}, 1, "'high' takes over"},
+}
+
+func withMaxLost(path string, n int) string {
+	path, query, _ := strings.Cut(path, "?")
+	return path + "?max-lost=" + strconv.Itoa(n) + "&" + query
 }
 
 func TestPreviewsAndExceededLimitsChangeNothing(t *testing.T) {
@@ -131,7 +140,7 @@ func TestPreviewsAndExceededLimitsChangeNothing(t *testing.T) {
 		if p.Transfer != nil {
 			c.want(400, method, path+"?max-lost=0", a.body)
 		} else if a.lost > 0 {
-			c.want(409, method, path+"?max-lost="+strconv.Itoa(a.lost-1), a.body)
+			c.want(409, method, withMaxLost(path, a.lost-1), a.body)
 		}
 		if after := state(); after != before {
 			t.Fatalf("%s changed\n%s\nto\n%s", a.request, before, after)
@@ -156,7 +165,7 @@ func TestActionsLoseWhatTheirPreviewsSaid(t *testing.T) {
 			lost := ""
 			if !strings.Contains(path, "/messages/") {
 				lost = strconv.Itoa(a.lost)
-				path += "?max-lost=" + lost
+				path = withMaxLost(path, a.lost)
 			}
 			if strings.Contains(path, "policies") || method == "POST" { // a prediction is not reported as a result
 				lost = ""

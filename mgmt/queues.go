@@ -55,6 +55,9 @@ func (r *request) listQueues(input input[ops.QueueQuery], all []*broker.Queue) e
 	if err != nil {
 		return err
 	}
+	if in.HidePartitions {
+		queues = r.withoutPartitions(queues)
+	}
 	oneVHost := len(queues) == 0 || queues[0].VHost() == queues[len(queues)-1].VHost()
 	if in.DisableStats {
 		view := func(q **broker.Queue, _ jsonview.Parts) api.QueueBasics { return r.queueBasics(*q, in.Totals) }

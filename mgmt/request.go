@@ -37,6 +37,8 @@ type request struct {
 
 	review  *broker.Review // nil unless the request is destructive, or a preview
 	preview api.Preview    // a handler adds the response that its action would have
+	// undoStep replaces the steps that offerUndo derives from the path. It may be nil.
+	undoStep *api.UndoStep
 
 	groupPositions map[string]stats.GroupPositions // by vhost; see includeKafkaGroups
 	auditDetails   []any                           // keys and values that the handler adds to its audit line

@@ -126,6 +126,10 @@ func restoreTrash(r *request, input input[ops.TrashRestore]) error {
 		return badRequest("to is empty: name a queue, or omit it to restore to the source")
 	case r.review.MaxLost != nil:
 		return errMaxLostOfTransfer
+	case in.Pattern:
+		return r.restoreQueues(in, f)
+	case in.LastID.Present:
+		return badRequest("last_id needs a pattern; use id for one entry")
 	}
 	a := &broker.Transfer{Deed: broker.Move, To: *cmp.Or(in.To, new(""))}
 	in.All = in.All || in.Filter == nil

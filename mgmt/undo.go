@@ -80,6 +80,8 @@ func (r *request) offerUndo(before trashMark) {
 	case u == nil:
 		u = r.observedUndo(before)
 	case !u.Possible:
+	case r.undoStep != nil:
+		u.Steps = []api.UndoStep{*r.undoStep}
 	case id != 0:
 		u.Steps = []api.UndoStep{inPath}
 		r.addPredictedSteps(u, before, func(e broker.Effect) bool { return !e.Deleted && e.Name != inPath.Source })

@@ -237,6 +237,15 @@ func (s *Server) kafkaOptions(o *Options) kafka.Options {
 	}
 }
 
+// topicOptions returns the session options that concern topics.
+func (s *Server) topicOptions() kafka.Options {
+	o := s.limits.Load().kafka
+	if s.member != nil {
+		o.Nodes = func() int { return len(s.member.kafkaNodes.members(false)) }
+	}
+	return o
+}
+
 func (s *Server) kafkaSessions(l StreamListener) sessionFactory {
 	return func(c *loop.Conn, in *instance) loop.Session {
 		o := s.limits.Load().kafka

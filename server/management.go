@@ -29,6 +29,7 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	o.MQTT = func() mgmt.MQTTStats { return s.current.Load().mqtt.Stats() }
 	o.MQTTHub = s.mqttHubOf
 	o.KafkaHub, o.KafkaPermissionPrefixes = s.kafkaHubOf, s.opt.Kafka.PermissionPrefixes
+	o.KafkaOptions = s.topicOptions
 	o.KafkaVHost = cmp.Or(s.opt.Kafka.VHost, s.opt.DefaultVHost, "/")
 	o.HandshakeTimeout = s.handshakeTimeout
 	o.Shovels = &s.links

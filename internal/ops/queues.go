@@ -35,6 +35,14 @@ var (
 		ID: "purgeQueue", Route: "DELETE /queues/{vhost}/{queue}/contents", Access: VHostUser, Destructive: true, Takes: Erasure,
 		Summary: "Purge a queue",
 	}
+	DeleteQueues = Op[QueuePattern, api.QueueRemoval]{
+		ID: "deleteQueues", Route: "DELETE /bulk/{vhost}/queues", Access: VHostUser, Added: true, Destructive: true, Takes: Erasure,
+		Summary: "Delete the queues that match a pattern", Manual: "../docs/undo.md#many-queues-at-once",
+	}
+	PurgeQueues = Op[QueuePattern, api.QueueRemoval]{
+		ID: "purgeQueues", Route: "DELETE /bulk/{vhost}/queues/contents", Access: VHostUser, Added: true, Destructive: true, Takes: Erasure,
+		Summary: "Purge the queues that match a pattern", Manual: "../docs/undo.md#many-queues-at-once",
+	}
 	PauseQueue = Op[None, None]{
 		ID: "pauseQueue", Route: "PUT /queues/{vhost}/{queue}/pause", Access: VHostUser, Added: true,
 		Summary: "Stop a queue's deliveries", Manual: "../docs/messages.md#pause-a-queue",
@@ -74,6 +82,8 @@ type QueueQuery struct {
 	QueueTypeQuery
 	DisableStats bool `query:"disable_stats" doc:"Omits statistics"`
 	Totals       bool `query:"enable_queue_totals" doc:"Keeps the message counts despite disable_stats"`
+
+	HidePartitions bool `query:"hide_partitions" doc:"Omits the partitions of Kafka topics and super streams"`
 }
 
 // ListedQueue is a queue in a list.
@@ -104,6 +114,13 @@ type QueueDeclaration struct {
 type QueueDeletion struct {
 	IfUnused bool `query:"if-unused" is:"audited" doc:"Fails if the queue has consumers"`
 	IfEmpty  bool `query:"if-empty" is:"audited" doc:"Fails if the queue has messages"`
+}
+
+// QueuePattern selects classic and quorum queues.
+type QueuePattern struct {
+	Pattern  string `query:"pattern" is:"expected audited" doc:"A regular expression for the names, as in a policy"`
+	IfUnused bool   `query:"if-unused" is:"audited" doc:"Skips the queues that have consumers"`
+	IfEmpty  bool   `query:"if-empty" is:"audited" doc:"Skips the queues that have messages"`
 }
 
 // QueueAction has no valid value.

@@ -75,8 +75,10 @@ type TrashBrowseQuery struct {
 type TrashRestore struct {
 	TrashSelection
 	MessageSelection
-	To         *string `json:"to" is:"audited" doc:"The destination, if it is not the source"`
-	AllowDrops *bool   `json:"allow_drops" is:"audited" doc:"Continues when the destination loses messages to make room"`
+	Pattern    bool        `json:"pattern" is:"audited" doc:"The source is a regular expression for purged or deleted queues"`
+	LastID     Raw[uint64] `json:"last_id" is:"audited" doc:"With a pattern, selects the entries from id to this one"`
+	To         *string     `json:"to" is:"audited" doc:"The destination, if it is not the source"`
+	AllowDrops *bool       `json:"allow_drops" is:"audited" doc:"Continues when the destination loses messages to make room"`
 }
 
 // TrashErasure needs a condition or All.

@@ -36,6 +36,15 @@ type Preview struct {
 	Transfer *Transferred      `json:"transfer,omitempty"`
 	Retained *RetainedDeletion `json:"retained,omitempty"`
 	Import   *ImportReport     `json:"import,omitempty"`
+	Settings []SettingChange   `json:"settings,omitempty"`
+	Queues   *QueueRemoval     `json:"queues,omitempty"`
+}
+
+// QueueRemoval is the result of purging or deleting the queues that match a pattern.
+type QueueRemoval struct {
+	Done int `json:"done"`
+	// Skipped counts the matching queues that stay as they are, by the reason in words.
+	Skipped map[string]int `json:"skipped"`
 }
 
 // Effect is what an action does to one object.

@@ -23,6 +23,9 @@ type UndoStep struct {
 	Reason string `json:"removal_reason,omitempty"`
 	Since  string `json:"since,omitempty"`
 	Until  string `json:"until,omitempty"`
+
+	Pattern bool   `json:"pattern,omitempty"` // Source is a regular expression
+	LastID  uint64 `json:"last_id,omitempty"` // with Pattern, the last of the entries from ID on
 }
 
 // Removal says how a message has reached the trash.

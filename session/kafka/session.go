@@ -109,11 +109,15 @@ type Session struct {
 	reachedPort int
 }
 
+func (o Options) withDefaults() Options {
+	o.MaxMessageSize = min(cmp.Or(o.MaxMessageSize, maxProduce), maxProduce)
+	o.Partitions = cmp.Or(o.Partitions, 1)
+	return o
+}
+
 // New returns the session of a connection. It implements loop.Session.
 func New(o session.Outbox, b *broker.Broker, hub *Hub, opt Options) *Session {
-	opt.MaxMessageSize = min(cmp.Or(opt.MaxMessageSize, maxProduce), maxProduce)
-	opt.Partitions = cmp.Or(opt.Partitions, 1)
-	s := &Session{b: b, hub: hub, opt: opt, quit: make(chan struct{})}
+	s := &Session{b: b, hub: hub, opt: opt.withDefaults(), quit: make(chan struct{})}
 	s.peer.s = s
 	s.peer.Init(o, b, &s.peer, driver.Config{
 		Protocol: broker.ProtocolKafka, Memory: sessionMemory, HandshakeTimeout: opt.HandshakeTimeout,

@@ -94,7 +94,12 @@ func (s *Stream) Suspend(definition []byte) {
 // Preview returns the settings under other policies, and how many messages retention would remove.
 func (s *Stream) Preview(user, operator *policy.Policy) (_ *Settings, lost int) {
 	old := s.Settings()
-	n, c := s.resolve(Declaration{Args: old.Args, Own: old.Own, User: user, Operator: operator})
+	return s.PreviewDeclaration(Declaration{Args: old.Args, Own: old.Own, User: user, Operator: operator})
+}
+
+// PreviewDeclaration is Preview for a change that can include the arguments.
+func (s *Stream) PreviewDeclaration(d Declaration) (_ *Settings, lost int) {
+	n, c := s.resolve(d)
 	return n, int(s.Log.WouldExpire(c))
 }
 

@@ -66,8 +66,14 @@ func restoreWords(s api.UndoStep, brokerFlags []string) []string {
 	if s.Held {
 		flags = append(flags, "--held")
 	}
+	if s.Pattern {
+		flags = append(flags, "--pattern")
+	}
 	if s.ID != 0 {
 		flags = append(flags, "--id", strconv.FormatUint(s.ID, 10))
+	}
+	if s.LastID != 0 {
+		flags = append(flags, "--last-id", strconv.FormatUint(s.LastID, 10))
 	}
 	for _, flag := range [][]string{{"--reason", s.Reason}, {"--since", s.Since}, {"--until", s.Until}} {
 		if flag[1] != "" {

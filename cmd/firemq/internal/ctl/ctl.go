@@ -76,7 +76,7 @@ Use --json for machine-readable output.`,
 		return x.names(c, ops.ListVHosts.At()), cobra.ShellCompDirectiveNoFileComp
 	})
 	root.AddCommand(slices.Concat(x.showVerbs(), x.topologyVerbs(), x.messageVerbs(), x.browseVerbs(), x.transferVerbs(), x.diagnoseVerbs(), x.userVerbs(), x.policyVerbs(), x.shovelVerbs(), x.federationVerbs(), x.brokerVerbs())...)
-	root.AddCommand(slices.Concat(x.superStreamVerbs(), x.kafkaVerbs(), x.mqttVerbs(), x.topicPermissionVerbs(), x.limitVerbs())...)
+	root.AddCommand(slices.Concat(x.bulkVerbs(), x.topicVerbs(), x.superStreamVerbs(), x.kafkaVerbs(), x.mqttVerbs(), x.topicPermissionVerbs(), x.limitVerbs())...)
 	root.AddCommand(x.backupVerb(), x.bucketVerb(), x.acknowledgeLossesVerb(), x.inventoryVerb(), x.trashVerb(), x.usageVerb())
 	return root
 }
@@ -136,7 +136,7 @@ const completeTimeout = time.Second
 var completedFrom = map[string]string{
 	"QUEUE": "queues", "EXCHANGE": "exchanges", "USER": "users", "VHOST": "vhosts", "SHOVEL": "shovels",
 	"UPSTREAM": "upstreams", "UPSTREAM-SET": "upstream-sets", "SUPER-STREAM": "super-streams",
-	"GROUP": "kafka-groups", "POLICY": "policies", "OPERATOR-POLICY": "operator-policies",
+	"TOPIC": "topics", "GROUP": "kafka-groups", "POLICY": "policies", "OPERATOR-POLICY": "operator-policies",
 }
 
 // complete completes arguments in a shell: the names of what the broker has where the use says so.
@@ -356,6 +356,7 @@ var missingKinds = map[ops.Code]struct{ noun, variable, list string }{
 	ops.QueueNotFound:           {"queue", "queue", "queues"},
 	ops.StreamNotFound:          {"stream", "queue", "streams"},
 	ops.SuperStreamNotFound:     {"super stream", "name", "super-streams"},
+	ops.TopicNotFound:           {"topic", "name", "topics"},
 	ops.ExchangeNotFound:        {"exchange", "exchange", "exchanges"},
 	ops.PolicyNotFound:          {"policy", "name", "policies"},
 	ops.ShovelNotFound:          {"shovel", "name", "shovels"},

@@ -122,11 +122,15 @@ func (x *ctl) printPreview(p *api.Preview, summary string) error {
 
 func formatPreview(p *api.Preview) string {
 	var b strings.Builder
+	b.WriteString(formatSettingChanges(p.Settings))
 	for _, effect := range p.Effects {
 		fmt.Fprintln(&b, printable(effect.Description))
 	}
 	if p.Omitted > 0 {
 		fmt.Fprintln(&b, count(p.Omitted, "more object"), "would be affected.")
+	}
+	if p.Queues != nil {
+		fmt.Fprintf(&b, "%s selected%s.\n", count(p.Queues.Done, "queue"), formatSkipped(p.Queues))
 	}
 	if p.Uncounted {
 		fmt.Fprintln(&b, "The loss is unknown, and at least", count(p.Lost, "message")+".")

@@ -166,6 +166,7 @@ var lists = map[string]listing{
 	"stream-consumers":  {filtered(&ops.ListConsumers, ofStreams), filtered(&ops.ListVHostConsumers, ofStreams), streamConsumerColumns},
 	"stream-publishers": {ops.ListStreamPublishers.At, ops.ListVHostStreamPublishers.At, streamPublisherColumns},
 	"super-streams":     {ops.ListSuperStreams.At, ops.ListVHostSuperStreams.At, superStreamColumns},
+	"topics":            {ops.ListTopics.At, ops.ListVHostTopics.At, topicColumns},
 	"kafka-groups":      {ops.ListKafkaGroups.At, ops.ListVHostKafkaGroups.At, kafkaGroupColumns},
 	"kafka-acls":        {ops.ListKafkaACLs.At, ops.ListVHostKafkaACLs.At, kafkaACLColumns},
 
@@ -209,7 +210,7 @@ var lists = map[string]listing{
 // listNames are the kinds of objects in the order of the manual.
 var listNames = []string{"queues", "exchanges", "bindings", "connections", "channels", "consumers", "users", "vhosts", "policies", "permissions", "shovels",
 	"federation-links", "upstreams", "upstream-sets",
-	"streams", "stream-consumers", "stream-publishers", "super-streams", "kafka-groups", "kafka-transactions", "kafka-acls",
+	"streams", "stream-consumers", "stream-publishers", "super-streams", "topics", "kafka-groups", "kafka-transactions", "kafka-acls",
 	"topic-permissions", "user-limits", "vhost-limits", "mqtt-sessions", "operator-policies"}
 
 func (x *ctl) showVerbs() []*cobra.Command {

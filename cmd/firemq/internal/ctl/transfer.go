@@ -34,6 +34,8 @@ type transfer struct {
 	selection, state         string
 	all, through, allowDrops bool
 	limit, rate              int
+	byPattern                bool // of a restore, like lastID
+	lastID                   ops.Raw[uint64]
 	given                    func(flag string) bool
 
 	// Of a restore.
@@ -168,6 +170,7 @@ func (v *transfer) request(args []string, body ops.MessageSelection) ops.Call {
 		return ops.ReplayMessages.With(ops.Replay{MessageSelection: body, ThroughExchange: v.through, AllowDrops: allowDrops}, v.vhost, args[0])
 	case "restore":
 		in := ops.TrashRestore{TrashSelection: v.entries.of(args), MessageSelection: body, AllowDrops: allowDrops}
+		in.Pattern, in.LastID = v.byPattern, v.lastID
 		if v.given("to") {
 			in.To = &v.to
 		}
@@ -226,7 +229,11 @@ func (v *transfer) sendBatches(args []string, body *ops.MessageSelection) (api.T
 		total.Scanned += r.Scanned
 		total.More, total.Cursor, total.Selection = r.More, r.Cursor, r.Selection
 		total.Reason = cmp.Or(total.Reason, r.Reason)
-		total.Restored = cmp.Or(total.Restored, r.Restored)
+		if r.Restored != nil {
+			total.Restored = cmp.Or(total.Restored, new(api.Restored))
+			total.Restored.Objects = append(total.Restored.Objects, r.Restored.Objects...)
+			total.Restored.Notes = append(total.Restored.Notes, r.Restored.Notes...)
+		}
 		if !r.More || total.Done >= v.limit {
 			return total, nil
 		}

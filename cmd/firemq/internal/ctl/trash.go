@@ -170,6 +170,8 @@ func (x *ctl) restoreVerb() *cobra.Command {
 	v.entries.flags(c)
 	hideAges(c)
 	c.Flags().StringVar(&v.to, "to", "", "restore to this `queue`, or a stream or topic under this name")
+	c.Flags().BoolVar(&v.byPattern, "pattern", false, "SOURCE is a regular expression; restore all purged and deleted queues that match")
+	c.Flags().Func("last-id", "with --pattern, select the entries from --id to this `ID`", func(text string) error { return setOnce(&v.lastID, text) })
 	return c
 }
 
