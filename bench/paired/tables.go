@@ -178,25 +178,23 @@ func (r results) headline() string {
 	return markdown(rows)
 }
 
-// volumeHeadline has the README's rates on the simulated volume.
+// volumeHeadline has the README's figures on the simulated volume. Both columns confirm after fsync.
 func volumeHeadline(mixed mixedResults, backlogs backlogResults) string {
 	sustained := func(broker string) string { return numberOrNone(mixed.only(broker, stepPhase).sustained(100)) }
-	backlogRow := func(title, name string) []string {
-		row := []string{title, "", "", ""}
-		for _, s := range backlogs {
-			column := slices.Index([]string{"firemq", "rabbitmq", "rabbitmq-quorum"}, s.broker)
-			if s.name == name && column >= 0 {
-				row[1+column] = number(s.values[messageRate], 2)
-			}
+	peakMemory := func(broker string) string { return numberOrNone(mixed.only(broker, seriesRow).peak(mixedMemory)) }
+	besideBacklog := func(broker string) string {
+		i := slices.IndexFunc(backlogs, func(s backlogSample) bool { return s.name == "beside-backlog" && s.broker == broker })
+		if i < 0 {
+			return ""
 		}
-		return row
+		return number(backlogs[i].values[messageRate], 2)
 	}
 	return markdown([][]string{
-		{"Load", "FireMQ", "Classic queue", "Quorum queue"},
-		{"Mixed load on 200 queues, p99 within 100 ms", sustained("firemq-quorum"), "", sustained("rabbitmq-quorum")},
-		{"The same on three nodes", sustained("firemq-cluster"), "", sustained("rabbitmq-cluster")},
-		backlogRow("4 KiB messages beside an idle backlog", "beside-backlog"),
-		backlogRow("Draining a backlog of 1 KiB messages from disk", "cold-single"),
+		{"Load", "Figure", "FireMQ", "RabbitMQ 4.3"},
+		{"Mixed messages on 200 queues", "Messages per second with a p99 within 100 ms", sustained("firemq-quorum"), sustained("rabbitmq-quorum")},
+		{"The same", "Peak memory, MiB", peakMemory("firemq-quorum"), peakMemory("rabbitmq-quorum")},
+		{"The same on three nodes", "Messages per second with a p99 within 100 ms", sustained("firemq-cluster"), sustained("rabbitmq-cluster")},
+		{"4 KiB messages beside an idle backlog", "Messages per second", besideBacklog("firemq"), besideBacklog("rabbitmq-quorum")},
 	})
 }
 

@@ -7,7 +7,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -111,22 +110,9 @@ func exists(path string) bool {
 // The commands of the tutorial print what its text blocks show.
 func TestInteropTutorial(t *testing.T) {
 	python := brokertest.Need(t, ".cache", "venv", "bin", "python")
-	b, bin := start(t), t.TempDir()
-	must.Succeed(t, os.Symlink(brokertest.Binary(t), filepath.Join(bin, "firemq")))
-	page := string(must.Get(os.ReadFile(filepath.Join(brokertest.Root(), "docs", "tutorials.md")))(t))
-	_, section, _ := strings.Cut(page, "Order, fairness and a rate limit\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	steps := regexp.MustCompile("(?s)```sh\n(.*?)```(?:\n\n```text\n(.*?)```)?").FindAllStringSubmatch(section, -1)
+	steps := brokertest.ManualSteps(t, "docs/tutorials.md", "Order, fairness and a rate limit\n", "\n## ")
 	if len(steps) != 5 {
 		t.Fatalf("the tutorial has %d steps", len(steps))
 	}
-	for _, step := range steps {
-		cmd := exec.CommandContext(t.Context(), "sh", "-ec", step[1])
-		cmd.Dir = brokertest.Root()
-		cmd.Env = append(os.Environ(), "PATH="+strings.Join([]string{bin, filepath.Dir(python), os.Getenv("PATH")}, ":"),
-			"AMQP_URL="+b.AMQPURL, "FIREMQ_URL="+b.FireURL, "FIREMQ_HTTP_URL="+b.API.URL)
-		if out, err := cmd.CombinedOutput(); err != nil || step[2] != "" && string(out) != step[2] {
-			t.Errorf("%s: %v, printed\n%s\nwant\n%s", step[1], err, out, step[2])
-		}
-	}
+	start(t).RunManual(t, brokertest.Root(), steps, filepath.Dir(python))
 }
