@@ -192,7 +192,7 @@ func volumeHeadline(mixed mixedResults, backlogs backlogResults) string {
 	return markdown([][]string{
 		{"Load", "Figure", "FireMQ", "RabbitMQ 4.3"},
 		{"Mixed messages on 200 queues", "Messages per second with a p99 within 100 ms", sustained("firemq-quorum"), sustained("rabbitmq-quorum")},
-		{"The same", "Peak memory, MiB", peakMemory("firemq-quorum"), peakMemory("rabbitmq-quorum")},
+		{"The same", "Peak anonymous memory, MiB", peakMemory("firemq-quorum"), peakMemory("rabbitmq-quorum")},
 		{"The same on three nodes", "Messages per second with a p99 within 100 ms", sustained("firemq-cluster"), sustained("rabbitmq-cluster")},
 		{"4 KiB messages beside an idle backlog", "Messages per second", besideBacklog("firemq"), besideBacklog("rabbitmq-quorum")},
 	})
