@@ -172,3 +172,16 @@ func TestPreviewShowsTheRiskOfARate(t *testing.T) {
 		t.Errorf("%+v", p)
 	}
 }
+
+func TestOperatorPolicyDoesNotRaiseTheDefaultsOfWorkQueues(t *testing.T) {
+	c := start(t)
+	c.fillQueue("default", 0, object{"x-group-by": "routing-key", "x-delivery-rate": 5})
+	c.fillQueue("raised", 0, object{"x-group-by": "routing-key", "x-delivery-rate": 5, "x-group-concurrency": 9})
+	c.want(201, "PUT", "/policies/%2F/p", object{"pattern": "raised", "definition": object{"delivery-burst": 9}})
+	c.want(201, "PUT", "/operator-policies/%2F/cap", object{"pattern": ".", "definition": object{"group-concurrency": 3, "delivery-burst": 3}})
+	for name, want := range map[string]int64{"default": 1, "raised": 3} {
+		if q := get[api.Queue](c, "/queues/%2F/"+name); q.GroupConcurrency != want || q.DeliveryBurst != want {
+			t.Errorf("%s has the concurrency %d and the burst %d, want %d", name, q.GroupConcurrency, q.DeliveryBurst, want)
+		}
+	}
+}

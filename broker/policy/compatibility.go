@@ -80,6 +80,7 @@ func (c Compatibility) Resolve(own *Settings, definition table.Table, user, oper
 	}
 	if len(definition) > 0 {
 		s = s.With(definition)
+		s.Limits = keepDefaults(s.Limits, own.Limits, user)
 	}
 	switch {
 	case s.Retry == nil:

@@ -61,6 +61,19 @@ func withLimits(l queue.Limits, keys table.Table, prefix string) queue.Limits {
 	return l
 }
 
+// keepDefaults returns the merged limits without those that only an operator policy has raised above
+// their default of 1. Its values are caps, and a higher concurrency would end the order of groups.
+func keepDefaults(merged, own queue.Limits, user *Policy) queue.Limits {
+	wanted := withLimits(own, Effective(user, nil), "")
+	if wanted.GroupConcurrency == 0 {
+		merged.GroupConcurrency = 0
+	}
+	if wanted.Burst == 0 {
+		merged.Burst = 0
+	}
+	return merged
+}
+
 func (s *Settings) applyWorkQueue(args table.Table) {
 	if s.Type == Stream {
 		return
