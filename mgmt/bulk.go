@@ -59,7 +59,7 @@ func removeQueues(deletes bool) func(*request, input[ops.QueuePattern]) error {
 			}
 			return refusal(e)
 		})
-		r.preview.Queues = &api.QueueRemoval{Done: a.Done, Skipped: a.Skipped}
+		r.preview.Queues = &api.QueueRemoval{Done: a.Done, Lost: r.review.Lost, Skipped: a.Skipped}
 		if err != nil {
 			return err
 		}

@@ -56,7 +56,7 @@ func TestBulkRemovalHasOneUndo(t *testing.T) {
 			c.fillStored("kept", 1)
 			c.fillQueue("tmp.stream", 1, object{"x-queue-type": "stream"})
 			result, undo := c.removeQueues(path + `?pattern=^tmp&max-lost=5`)
-			if result.Done != 3 || !maps.Equal(result.Skipped, map[string]int{"streams": 1}) {
+			if result.Done != 3 || result.Lost != 5 || !maps.Equal(result.Skipped, map[string]int{"streams": 1}) {
 				t.Errorf("%+v", result)
 			}
 			if p := c.preview("POST", "/trash/%2F/restore", undo); p.Transfer.Done != 5 {

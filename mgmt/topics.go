@@ -129,11 +129,19 @@ func (r *request) changeTopic(op acl.Operation, change func(*broker.Conn, *broke
 		if e == nil {
 			e = change(c, t)
 		}
-		if e != nil {
-			return refusal(e).ifMissing(ops.TopicNotFound)
-		}
-		return nil
+		return topicFailure(e)
 	})
+}
+
+// topicFailure keeps the reason of a refused access, because no client of RabbitMQ parses it here.
+func topicFailure(e *broker.Error) error {
+	switch {
+	case e == nil:
+		return nil
+	case e.Kind == broker.AccessRefused:
+		return notAuthorised(e.Text)
+	}
+	return refusal(e).ifMissing(ops.TopicNotFound)
 }
 
 // settingTexts converts the values of JSON to those of the Kafka protocol.
@@ -170,7 +178,7 @@ func createTopic(r *request, input input[ops.NewTopic]) error {
 	}
 	return r.act(func(c *broker.Conn) error {
 		if e := r.topicAdmin(c).Create(r.vars["name"], partitions, settings); e != nil {
-			return refusal(e)
+			return topicFailure(e)
 		}
 		return r.done(true)
 	})

@@ -90,7 +90,7 @@ func TestInvalidTopicChangesAreRefused(t *testing.T) {
 		{"POST /orders/settings", object{"settings": object{"retention.ms": []int{1}}}, "must be a text"},
 		{"POST /orders/settings", object{"settings": object{"retention": nil}}, "unknown topic setting"},
 		{"POST /orders/settings", object{}, "name at least one"},
-		{"POST /orders/partitions", object{"partitions": 2}, "between 3 and"},
+		{"POST /orders/partitions", object{"partitions": 2}, "has 2 partitions"},
 	} {
 		method, path, _ := strings.Cut(row.request, " ")
 		if a := c.want(400, method, topics+path, row.body); !strings.Contains(a.body, row.says) {

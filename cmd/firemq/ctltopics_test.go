@@ -10,6 +10,8 @@ func TestTopicVerbs(t *testing.T) {
 	s.want(0, "alter-topic orders --reset retention.ms", "retention.ms: 60000 -> -1")
 	s.want(2, "alter-topic orders --set retention.ms=", "name=value")
 	s.want(2, "alter-topic orders --set retention.ms=1 --reset retention.ms", "twice")
+	s.want(2, "alter-topic orders", "--set")
+	s.want(2, "add-partitions orders", "--total")
 	s.want(0, "show-topic orders --all", "orders-1", "segment.bytes")
 	s.want(0, "delete-topic orders --dry-run", "Stream 'orders-1' in vhost '/' is deleted with 1 message")
 	deleted := s.want(0, "delete-topic orders")

@@ -46,8 +46,10 @@ func (f *pubFlags) publishJSON(c *cobra.Command, t terminal, args []string) erro
 		return usagef("--json publishes each message once; omit --count")
 	case !slices.Contains([]string{"", "keep", "remove"}, f.userID):
 		return usagef("--user-id must be keep or remove")
-	case f.keepRouting && (f.queue == "" || f.usesAMQP()):
-		return usagef("--keep-routing needs --queue, and a URL of the FireMQ protocol")
+	case f.keepRouting && f.queue == "":
+		return usagef("--keep-routing needs --queue")
+	case f.keepRouting && f.usesAMQP():
+		return usagef("--keep-routing does not work over AMQP; use a fire:// URL, and import messages above 16 MiB without the flag")
 	case f.keepRouting:
 		f.onlyQueue = f.queue
 	}

@@ -42,7 +42,8 @@ type Preview struct {
 
 // QueueRemoval is the result of purging or deleting the queues that match a pattern.
 type QueueRemoval struct {
-	Done int `json:"done"`
+	Done int `json:"done"` // queues
+	Lost int `json:"messages_lost"`
 	// Skipped counts the matching queues that stay as they are, by the reason in words.
 	Skipped map[string]int `json:"skipped"`
 }

@@ -90,6 +90,9 @@ func (a TopicAdmin) Find(name string, op acl.Operation) (*broker.KafkaTopic, *br
 
 // AddPartitions raises the number of partitions to total.
 func (a TopicAdmin) AddPartitions(t *broker.KafkaTopic, total int) *broker.Error {
+	if have := len(t.Partitions); total <= have {
+		return invalid(wire.Errorf(wire.InvalidPartitions, "the topic has %d partitions, and they cannot be removed; choose a higher total", have))
+	}
 	budget := maxNewPartitions
 	if e := checkPartitions(len(t.Partitions), total, &budget); e != nil {
 		return invalid(e)

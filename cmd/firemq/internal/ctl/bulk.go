@@ -24,7 +24,7 @@ func (x *ctl) bulkVerb(name, short, participle string, op *ops.Op[ops.QueuePatte
 	var in ops.QueuePattern
 	c := x.verb(name+" REGEX", short, func(a []string) error {
 		in.Pattern = a[0]
-		p, header, err := x.perform(op.With(in, x.vhost))
+		p, _, err := x.perform(op.With(in, x.vhost))
 		if err != nil {
 			return err
 		}
@@ -35,7 +35,7 @@ func (x *ctl) bulkVerb(name, short, participle string, op *ops.Op[ops.QueuePatte
 		if err := apiclient.Decode(p, &result); err != nil {
 			return err
 		}
-		return x.say("%s %s%s; messages lost: %s", count(result.Done, "queue"), participle, formatSkipped(&result), header.Get(api.LostHeader))
+		return x.say("%s %s%s; messages lost: %d", count(result.Done, "queue"), participle, formatSkipped(&result), result.Lost)
 	})
 	c.Long = short + ".\n\nThe expression can match any part of a name, so anchor it with ^ and $. Streams and exclusive queues are skipped."
 	c.Example = fmt.Sprintf(`  firemq ctl %s '^tmp\.' --dry-run`, name)

@@ -125,6 +125,9 @@ func (x *ctl) alterTopicVerb() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if len(in.Settings) == 0 {
+			return usagef("specify --set NAME=VALUE or --reset NAME")
+		}
 		p, _, err := x.perform(ops.AlterTopic.With(in, x.vhost, a[0]))
 		if err != nil {
 			return err
@@ -138,7 +141,6 @@ func (x *ctl) alterTopicVerb() *cobra.Command {
 	})
 	c.Flags().StringArrayVar(&set, "set", nil, setUsage)
 	c.Flags().StringArrayVar(&reset, "reset", nil, "return the setting with this `name` to its default; repeatable")
-	c.MarkFlagsOneRequired("set", "reset")
 	c.Example = "  firemq ctl alter-topic orders --set retention.ms=86400000 --dry-run"
 	return x.destructive(c)
 }
@@ -154,11 +156,13 @@ func formatSettingChanges(changes []api.SettingChange) string {
 func (x *ctl) addPartitionsVerb() *cobra.Command {
 	var in ops.PartitionCount
 	c := x.verb("add-partitions TOPIC", "Raise the number of a Kafka topic's partitions", func(a []string) error {
+		if in.Partitions < 2 {
+			return usagef("specify the number of partitions afterwards with --total")
+		}
 		return x.change(ops.AddPartitions.With(in, x.vhost, a[0]), "topic %s has %s", printable(a[0]), count(in.Partitions, "partition"))
 	})
 	c.Long = c.Short + ".\n\nThis cannot be undone. Producers then send a key to another partition than before, so its order can break once."
 	c.Flags().IntVar(&in.Partitions, "total", 0, "`number` of partitions afterwards")
-	c.MarkFlagsOneRequired("total")
 	c.Example = "  firemq ctl add-partitions orders --total 6"
 	return c
 }
