@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"flag"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -49,18 +50,30 @@ func TestSimulationDetectsMutations(t *testing.T) {
 		if !*mutations {
 			continue
 		}
-		mutant, overlay := filepath.Join(t.TempDir(), "mutant.go"), filepath.Join(t.TempDir(), "overlay.json")
-		noError(t, os.WriteFile(mutant, []byte(strings.Replace(string(source), m.from, m.to, 1)), 0o600))
-		noError(t, os.WriteFile(overlay, encodeJSON(map[string]any{"Replace": map[string]string{m.file: mutant}}), 0o600))
-		cmd := exec.Command("go", "test", "-vet=off", "-overlay", overlay, "-failfast",
+		t.Run(m.name, func(t *testing.T) {
+			mutant, overlay := filepath.Join(t.TempDir(), "mutant.go"), filepath.Join(t.TempDir(), "overlay.json")
+			noError(t, os.WriteFile(mutant, []byte(strings.Replace(string(source), m.from, m.to, 1)), 0o600))
+			noError(t, os.WriteFile(overlay, encodeJSON(map[string]any{"Replace": map[string]string{m.file: mutant}}), 0o600))
+			findViolation(t, overlay)
+		})
+	}
+}
+
+// findViolation runs 500 seeds of each simulation. They take turns, because usually only one of them
+// can find a mutation, and it does so with an early seed.
+func findViolation(t *testing.T, overlay string) {
+	const seeds, turn = 500, 50
+	var out []byte
+	for first := 1; first <= seeds; first += turn {
+		cmd := exec.Command("go", "test", "-vet=off", "-overlay", overlay, "-failfast", "-timeout=0",
 			"-run=^TestSimulation(|OfMembership|OfRollbacks|OfLogDamage|OfPipelines)$", ".")
-		cmd.Env = append(os.Environ(), "FIREMQ_SEED=1", "FIREMQ_SEEDS=500")
-		out, _ := cmd.CombinedOutput()
+		cmd.Env = append(os.Environ(), fmt.Sprint("FIREMQ_SEED=", first), fmt.Sprint("FIREMQ_SEEDS=", turn))
+		out, _ = cmd.CombinedOutput()
 		if _, finding, found := strings.Cut(string(out), "invariant violated with"); found {
 			finding, _, _ = strings.Cut(finding, "\n")
-			t.Logf("without the %s:%s", m.name, finding)
-		} else {
-			t.Errorf("the simulation finds nothing without the %s:\n%s", m.name, out)
+			t.Log("found with" + finding)
+			return
 		}
 	}
+	t.Errorf("the simulation finds nothing:\n%s", out)
 }
