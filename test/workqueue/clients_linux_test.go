@@ -32,7 +32,8 @@ func TestInteropClientsKeepOrderAcrossFailover(t *testing.T) {
 	cluster := brokertest.StartCluster(t, brokertest.Options{})
 	node, gate := cluster.Followers(t)[0], filepath.Join(t.TempDir(), "gate")
 	declare(t, node, "jms", arguments{"x-group-by": "group-id", "x-queue-type": "quorum", "x-delivery-rate": 200})
-	environment := []string{"AMQP_URL=" + node.AMQPURL, "GATE=" + gate, "C_FORCE_ROOT=1"}
+	// Celery cannot remove its temporary directory, because the test kills it.
+	environment := []string{"AMQP_URL=" + node.AMQPURL, "GATE=" + gate, "C_FORCE_ROOT=1", "TMPDIR=" + t.TempDir()}
 	lines := map[string]<-chan string{
 		"pika":   startProgram(t, environment, python, "workers.py", "pika"),
 		"celery": startProgram(t, environment, python, "workers.py", "celery"),
