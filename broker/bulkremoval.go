@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/firemq/firemq/broker/internal/deleted"
+	"github.com/firemq/firemq/broker/internal/guard"
 )
 
 // BulkRemoval purges or deletes many queues as one action, with one review. It is not atomic, but it
@@ -39,11 +40,7 @@ func (c *Conn) RemoveQueues(a *BulkRemoval) *Error {
 			a.Skipped[reason]++
 			continue
 		}
-		right := rightRead
-		if a.Delete {
-			right = rightConfigure
-		}
-		if e := c.rights.AllowQueue(right, q.name); e != nil {
+		if e := c.mayRemove(a, q.name); e != nil {
 			return e
 		}
 		selected = append(selected, counted{q: q})
@@ -66,6 +63,14 @@ func (c *Conn) RemoveQueues(a *BulkRemoval) *Error {
 	}
 	whole.undo.Possible = whole.undo.Possible && a.LastID != 0
 	return nil
+}
+
+// mayRemove makes the checks of PurgeQueue or DeleteQueue.
+func (c *Conn) mayRemove(a *BulkRemoval, name string) *Error {
+	if !a.Delete {
+		return c.rights.AllowQueue(rightRead, name)
+	}
+	return cmp.Or(c.rights.AllowQueue(rightConfigure, name), c.rights.Guard().CheckDeletion(guard.Queue(name)))
 }
 
 func (c *Conn) whySkipped(a *BulkRemoval, q *Queue) string {

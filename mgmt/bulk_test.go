@@ -119,3 +119,17 @@ func TestRestoreByPatternContinuesAfterAFullQueue(t *testing.T) {
 	}
 	c.wantMessages(map[string]int{"a": 1, "b": 1})
 }
+
+// Deleting a queue that passes on a topic's records would make the copies behind it readable.
+func TestBulkDeletionObeysDenies(t *testing.T) {
+	c := startWithTrash(t)
+	c.want(201, "PUT", topics+"/orders", object{"partitions": 2})
+	c.fillStored("dead", 0)
+	c.fillQueue("relay", 0, object{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"})
+	c.want(201, "POST", "/bindings/%2F/e/orders/q/relay", object{"routing_key": "0"})
+	app := c.addUser("app", "management").grant("/", ".*", ".*", ".*")
+	c.want(200, "POST", "/kafka/acls/%2F", denial("app", "read", "topic", "orders"))
+	for _, path := range []string{"/queues/%2F/relay", "/bulk/%2F/queues?pattern=relay", "/bulk/%2F/queues/contents?pattern=relay"} {
+		app.want(401, "DELETE", path, nil)
+	}
+}
