@@ -107,9 +107,6 @@ func transferLeadership(r *request, input input[ops.LeaderChoice]) error {
 	return r.ok(ops.Leader{Leader: leader})
 }
 
-// awaitStopTimeout ends one request. The client repeats it, and can show the reason meanwhile.
-const awaitStopTimeout = 3 * time.Second
-
 func awaitStop(r *request) error {
 	if tunnelOf(r.RequestCtx) != nil { // from a node that lacks the route; the result would be the leader's
 		return notFound(ops.PathNotFound, "this request needs FireMQ 0.2.0 on the node that receives it")
@@ -117,7 +114,7 @@ func awaitStop(r *request) error {
 	if r.s.opt.AwaitStop == nil {
 		return r.done(false)
 	}
-	ctx, cancel := context.WithTimeout(r.leaveTenure(), awaitStopTimeout)
+	ctx, cancel := context.WithTimeout(r.leaveTenure(), status.AwaitStopTimeout)
 	defer cancel()
 	reason := r.s.opt.AwaitStop(ctx)
 	if reason != "" {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync/atomic"
 	"time"
+
+	"github.com/firemq/firemq/internal/cluster/status"
 )
 
 const (
@@ -11,8 +13,9 @@ const (
 	announceTime = 3 * reportInterval
 	// intentTime is how long an announcement outlasts AwaitStop. The next call or the signal follows in it.
 	intentTime = 5 * time.Second
-	// confirmTime outlasts the announcement of a peer whose operator has given up.
-	confirmTime = intentTime + time.Second
+	// confirmTime outlasts the announcement of a peer whose operator has given up. The peer does not
+	// notice that during a request. The margin is for the peer's next report.
+	confirmTime = status.AwaitStopTimeout + intentTime + 2*time.Second
 	// leaderlessTime is longer than an election. A cluster without a leader for so long is down anyway.
 	leaderlessTime = 15 * time.Second
 )

@@ -71,8 +71,11 @@ func TestLastNodesMayStopTogether(t *testing.T) {
 	t.Parallel()
 	nodes := newCluster(t).start().healthy()
 	nodes[2].kill()
+	// The operator gives up at the start of a request, which the node serves to its end.
 	abandoned := nodes[1].awaitStop()
-	awaitOutput(t, abandoned, "node "+nodes[2].name+" is unreachable")
+	must.Eventually(t, "the leader sees the announcement", func() bool {
+		return slices.ContainsFunc(nodes[0].status().Nodes, func(n status.Node) bool { return n.AwaitsStop })
+	})
 	abandoned.Kill()
 	first := nodes[0].awaitStop()
 	awaitOutput(t, first, "node "+nodes[2].name+" is unreachable")

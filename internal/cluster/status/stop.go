@@ -4,7 +4,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 )
+
+// AwaitStopTimeout ends one request to await a stop. The client repeats it, and can show the reason
+// meanwhile.
+const AwaitStopTimeout = 3 * time.Second
 
 // Critical reports whether stopping the named voter would leave no majority of complete copies.
 func (c Cluster) Critical(name string) bool {
