@@ -1,9 +1,10 @@
 // Users, vhosts, policies and definitions.
 import { aclsOfUser, kafkaACLs } from "./acls.js";
 import { call, del, get, path, put } from "./api.js";
-import { anchor, badge, button, bytes, card, download, facts, fill, h, heading, link, num, objectFacts, rate, table, toast, withTabs } from "./dom.js";
+import { VHOST, actionColumn, count, perSecond, text } from "./columns.js";
+import { anchor, badge, badgeList, button, buttonRow, bytes, capitalized, card, download, facts, fill, h, heading, link, note, num, objectFacts, table, toast, twoColumns, withTabs } from "./dom.js";
 import { federation } from "./federation.js";
-import { ask, form, formDialog, without } from "./form.js";
+import { NAME_FIELD, ask, form, formDialog, vhostField, without } from "./form.js";
 import { limitFacts, limitForm } from "./limits.js";
 import { listPage } from "./list.js";
 import { checkPolicyKeys, policyKeys } from "./policykeys.js";
@@ -16,6 +17,8 @@ const TAGS = [
   ["kafka-only", "logs in only over the Kafka protocol, and not to this page"],
 ];
 
+const PASSWORD = { name: "password", label: "Password", type: "password", required: true, autocomplete: "new-password" };
+
 // admin is the page of one section, below a row of all of them.
 export function admin(ctx) {
   const sections = [
@@ -27,6 +30,7 @@ export function admin(ctx) {
   return withTabs(page(ctx, ctx.rest[1]), "Administration", "admin", sections, id);
 }
 
+const tagBadge = (t) => badge(t, "Tag", t === "administrator" ? "policy" : "");
 const tagFields = (tags) => TAGS.map(([t, what]) => ({ name: `tag-${t}`, label: t, type: "checkbox", value: tags.includes(t), hint: what }));
 const otherTags = (tags) => tags.filter((t) => !TAGS.some(([known]) => known === t)).join(", ");
 const tagsOf = (v) => [...TAGS.map(([t]) => t).filter((t) => v[`tag-${t}`]), ...v.others.split(",").map((t) => t.trim()).filter(Boolean)];
@@ -40,8 +44,8 @@ async function refuseExisting(where, what) {
 function users(ctx, name) {
   if (name !== undefined) return user(ctx, name);
   const create = () => formDialog("New user", [
-    { name: "name", label: "Name", required: true },
-    { name: "password", label: "Password", type: "password", required: true, autocomplete: "new-password" },
+    NAME_FIELD,
+    PASSWORD,
     ...tagFields([]),
     { name: "others", label: "Other tags", hint: "Separated by commas" },
     { name: "all", label: `All permissions in ${ctx.vhost || "/"}`, type: "checkbox", value: true },
@@ -49,42 +53,45 @@ function users(ctx, name) {
     await refuseExisting(`/users${path(v.name)}`, `User ${v.name}`);
     await put(`/users${path(v.name)}`, { password: v.password, tags: tagsOf(v) });
     if (v.all) await put(`/permissions${path(ctx.vhost || "/", v.name)}`, { configure: ".*", write: ".*", read: ".*" });
-    ctx.refresh();
     return `User ${v.name} created.`;
   });
   return listPage(ctx, {
-    title: "Users", what: "users", sort: "name", where: () => "/users", fields: "name,tags,limits", empty: "There are no users.",
+    title: "Users", what: "users", sort: "name", where: () => "/users", fields: "tags,limits", empty: "There are no users.",
     actions: button("New user", create, "primary"),
     columns: [
       { title: "Name", sort: "name", class: "name", cell: (u) => anchor(u.name, "admin", "users", u.name) },
-      { title: "Tags", phone: true, cell: (u) => h("span", { class: "badges" }, u.tags.length === 0 ? h("span", { class: "quiet" }, "none (no management access)") : u.tags.map((t) => badge(t, "Tag", t === "administrator" ? "policy" : ""))) },
+      { title: "Tags", phone: true, cell: (u) => badgeList(u.tags.length === 0 ? h("span", { class: "quiet" }, "none (no management access)") : u.tags.map(tagBadge)) },
       { title: "Limits", cell: (u) => limitFacts(u.limits, "") },
     ],
   });
 }
 
+const clearPermissions = (p) => ask("Clear permissions", `${p.user} will lose access to the vhost ${p.vhost}.`, "Clear", async () => {
+  await del(path("permissions", p.vhost, p.user));
+  return "Cleared.";
+});
+
 // permissionColumns are what users and vhosts show of permissions; other is "vhost" or "user".
-const permissionColumns = (other, where, forget) => [
-  { title: other === "vhost" ? "Vhost" : "User", cell: (p) => h("a", { href: link("admin", where, p[other]) }, p[other]) },
-  ...["configure", "write", "read"].map((k) => ({ title: k[0].toUpperCase() + k.slice(1), cell: (p) => h("code", {}, p[k] === "" ? "nothing" : p[k]) })),
-  { title: "Actions", class: "act", cell: (p) => button("Clear", () => forget(p), "small") },
+const permissionColumns = (other) => [
+  { title: capitalized(other), cell: (p) => anchor(p[other], "admin", `${other}s`, p[other]) },
+  ...["configure", "write", "read"].map((k) => ({ title: capitalized(k), cell: (p) => h("code", {}, p[k] === "" ? "nothing" : p[k]) })),
+  actionColumn((p) => button("Clear", () => clearPermissions(p), "small")),
 ];
 
 // permissionForm gives a user permissions in a vhost; one of both is known.
-const permissionForm = (ctx, known, label) => form([
+const permissionForm = (ctx, known) => form([
   known.vhost === undefined ? { name: "vhost", label: "Vhost", type: "select", options: ctx.vhosts } : { name: "user", label: "User", required: true },
-  ...["configure", "write", "read"].map((name) => ({ name, label: name[0].toUpperCase() + name.slice(1), value: ".*", hint: name === "configure" ? "Regular expression for resource names. Empty denies access." : undefined })),
+  ...["configure", "write", "read"].map((name) => ({ name, label: capitalized(name), value: ".*", hint: name === "configure" ? "Regular expression for resource names. Empty denies access." : undefined })),
 ], [{
   text: "Set permissions", run: async (v) => {
     await put(`/permissions${path(known.vhost ?? v.vhost, known.user ?? v.user)}`, { configure: v.configure, write: v.write, read: v.read });
-    ctx.refresh();
     return "Permissions saved.";
   },
-}], { label });
+}], { label: "Set permissions" });
 
 function user(ctx, name) {
   const where = `/users${path(name)}`;
-  const badges = h("span", { class: "badges" }), permissions = h("div", {}), topics = h("div", {}), limits = h("div", {}), acls = h("div", {});
+  const badges = badgeList(), permissions = h("div", {}), topics = h("div", {}), limits = h("div", {}), acls = h("div", {});
   const editTopic = (p) => formDialog("Topic permission", [
     { name: "vhost", label: "Vhost", type: "select", options: p ? [p.vhost] : ctx.vhosts },
     { name: "exchange", label: "Exchange", value: p?.exchange ?? "amq.topic", required: true, readonly: p !== undefined },
@@ -94,39 +101,31 @@ function user(ctx, name) {
     await put(path("topic-permissions", vhost, name), permission).catch((e) => {
       throw e.value?.reason?.[0] === "no_such_exchange" ? new Error(`There is no exchange ${permission.exchange} in the vhost ${vhost}.`) : e;
     });
-    ctx.refresh();
     return "Topic permission saved.";
   });
   const removeTopic = (p) => ask("Remove topic permission", `${name} will be able to use any routing key on ${p.exchange}.`, "Remove", async () => {
     await del(path("topic-permissions", p.vhost, name, p.exchange));
-    ctx.refresh();
     return "Removed.";
   });
   let current;
-  const clear = (p) => ask("Clear permissions", `${name} will lose access to the vhost ${p.vhost}.`, "Clear", async () => {
-    await del(`/permissions${path(p.vhost, name)}`);
-    ctx.refresh();
-    return "Cleared.";
-  });
   const refresh = async (signal) => {
     const [u, list, topicList] = await Promise.all([get(where, {}, signal), get(`${where}/permissions`, {}, signal), get(`${where}/topic-permissions`, {}, signal)]);
     current = u;
     fill(limits, limitFacts(u.limits, "No limits."));
-    fill(badges, u.tags.length ? u.tags.map((t) => badge(t, "Tag", t === "administrator" ? "policy" : "")) : h("span", { class: "quiet" }, "no tags"));
-    fill(permissions, table("Permissions", permissionColumns("vhost", "vhosts", clear), list, "This user has no permissions."));
+    fill(badges, u.tags.length ? u.tags.map(tagBadge) : h("span", { class: "quiet" }, "no tags"));
+    fill(permissions, table("Permissions", permissionColumns("vhost"), list, "This user has no permissions."));
     fill(topics, table("Topic permissions", [
-      { title: "Vhost", cell: (p) => p.vhost }, { title: "Exchange", cell: (p) => p.exchange }, { title: "Write", cell: (p) => h("code", {}, p.write) }, { title: "Read", cell: (p) => h("code", {}, p.read) },
-      { title: "Actions", class: "act", cell: (p) => [button("Edit", () => editTopic(p), "small"), " ", button("Remove", () => removeTopic(p), "small")] },
+      VHOST, text("Exchange", "exchange"), { title: "Write", cell: (p) => h("code", {}, p.write) }, { title: "Read", cell: (p) => h("code", {}, p.read) },
+      actionColumn((p) => [button("Edit", () => editTopic(p), "small"), " ", button("Remove", () => removeTopic(p), "small")]),
     ], topicList, "No topic permissions. Routing keys are not restricted."));
-    fill(acls, await aclsOfUser(ctx, name, signal));
+    fill(acls, await aclsOfUser(name, signal));
   };
   const edit = () => formDialog(`Tags of ${name}`, [...tagFields(current.tags), { name: "others", label: "Other tags", value: otherTags(current.tags), hint: "Separated by commas" }], "Save", async (v) => {
     const now = await get(where); // its password may have changed meanwhile
     await put(where, { password_hash: now.password_hash, hashing_algorithm: now.hashing_algorithm, tags: tagsOf(v) });
-    ctx.refresh();
     return "Tags saved.";
   });
-  const password = () => formDialog(`New password for ${name}`, [{ name: "password", label: "Password", type: "password", required: true, autocomplete: "new-password" }], "Save", async (v) => {
+  const password = () => formDialog(`New password for ${name}`, [PASSWORD], "Save", async (v) => {
     await put(where, { password: v.password, tags: (await get(where)).tags });
     return "Password saved.";
   });
@@ -140,11 +139,11 @@ function user(ctx, name) {
     content: [
       heading(
         h("div", {}, h("h1", {}, name), badges),
-        h("div", { class: "buttons" }, button("Tags", edit), button("Password", password), button("Delete", remove, "danger"))),
-      card("Permissions", permissions, permissionForm(ctx, { user: name }, "Set permissions")),
+        buttonRow(button("Tags", edit), button("Password", password), button("Delete", remove, "danger"))),
+      card("Permissions", permissions, permissionForm(ctx, { user: name })),
       card("Topic permissions", topics, button("Add topic permission", () => editTopic())),
       acls,
-      card("Limits", limits, limitForm(ctx, "user", name)),
+      card("Limits", limits, limitForm("user", name)),
     ],
   };
 }
@@ -158,29 +157,28 @@ const vhostBody = (v) => ({ description: v.description, tags: v.tags, default_qu
 
 function vhosts(ctx, name) {
   if (name !== undefined) return vhost(ctx, name);
-  const create = ({ default_queue_type }) => formDialog("New vhost", [{ name: "name", label: "Name", required: true }, ...vhostFields({ default_queue_type })], "Create", async (v) => {
+  const create = ({ default_queue_type }) => formDialog("New vhost", [NAME_FIELD, ...vhostFields({ default_queue_type })], "Create", async (v) => {
     if (ctx.vhosts.includes(v.name)) throw new Error(`Vhost ${v.name} already exists.`);
     await put(`/vhosts${path(v.name)}`, vhostBody(v));
     await ctx.loadVHosts();
-    ctx.refresh();
     return `Vhost ${v.name} created.`;
   });
   return listPage(ctx, {
     title: "Vhosts", what: "vhosts", sort: "name", where: () => "/vhosts", empty: "There are no vhosts.",
-    fields: "name,description,tags,stored_bytes,queue_count,exchange_count,binding_count,messages_ready,messages_stored,messages_unacknowledged,message_stats.publish_details.rate,message_stats.deliver_get_details.rate",
+    fields: "description,tags,messages_stored",
     actions: button("New vhost", () => get("/overview", { columns: "default_queue_type" }).then(create, (e) => toast(e.message)), "primary"),
     columns: [
       { title: "Name", sort: "name", class: "name", cell: (v) => anchor(v.name, "admin", "vhosts", v.name) },
       { title: "Description", cell: (v) => v.description },
-      { title: "Tags", cell: (v) => h("span", { class: "badges" }, v.tags.map((t) => badge(t, "Tag"))) },
+      { title: "Tags", cell: (v) => badgeList(v.tags.map((t) => badge(t, "Tag"))) },
       { title: "Ready", phone: true, sort: "messages_ready", num: true, cell: (v) => num(v.messages_ready - (v.messages_stored ?? 0)) },
-      { title: "Unacked", sort: "messages_unacknowledged", num: true, cell: (v) => num(v.messages_unacknowledged) },
+      count("Unacked", "messages_unacknowledged"),
       { title: "Size", sort: "stored_bytes", num: true, cell: (v) => anchor(bytes(v.stored_bytes), "usage", v.name) },
-      { title: "Queues", sort: "queue_count", num: true, cell: (v) => num(v.queue_count) },
-      { title: "Exchanges", sort: "exchange_count", num: true, cell: (v) => num(v.exchange_count) },
-      { title: "Bindings", sort: "binding_count", num: true, cell: (v) => num(v.binding_count) },
-      { title: "In", num: true, sort: "message_stats.publish_details.rate", cell: (v) => rate(v.message_stats?.publish_details?.rate) },
-      { title: "Out", num: true, sort: "message_stats.deliver_get_details.rate", cell: (v) => rate(v.message_stats?.deliver_get_details?.rate) },
+      count("Queues", "queue_count"),
+      count("Exchanges", "exchange_count"),
+      count("Bindings", "binding_count"),
+      perSecond("In", "message_stats.publish_details.rate"),
+      perSecond("Out", "message_stats.deliver_get_details.rate"),
     ],
   });
 }
@@ -189,11 +187,6 @@ function vhost(ctx, name) {
   const where = `/vhosts${path(name)}`;
   const details = h("div", {}), permissions = h("div", {}), limits = h("div", {});
   let current;
-  const clear = (p) => ask("Clear permissions", `${p.user} will lose access to the vhost ${name}.`, "Clear", async () => {
-    await del(`/permissions${path(name, p.user)}`);
-    ctx.refresh();
-    return "Cleared.";
-  });
   const refresh = async (signal) => {
     const [v, list, bounds] = await Promise.all([get(where, {}, signal), get(`${where}/permissions`, {}, signal), get(`/vhost-limits${path(name)}`, {}, signal)]);
     current = v;
@@ -201,12 +194,11 @@ function vhost(ctx, name) {
       ["Description", v.description], ["Tags", v.tags.join(", ")], ["Default queue type", v.default_queue_type || "classic"], ["Ready", num(v.messages_ready - (v.messages_stored ?? 0))], ["Stored in streams", v.messages_stored && num(v.messages_stored)], ["Unacked", num(v.messages_unacknowledged)],
       ["Size", anchor(bytes(v.stored_bytes), "usage", name)], ["Received", bytes(v.recv_oct)], ["Sent", bytes(v.send_oct)],
     ]));
-    fill(permissions, table("Permissions", permissionColumns("user", "users", clear), list, "No user has access to this vhost."));
+    fill(permissions, table("Permissions", permissionColumns("user"), list, "No user has access to this vhost."));
     fill(limits, limitFacts(bounds[0]?.value, "No limits."));
   };
   const edit = () => formDialog(`Vhost ${name}`, vhostFields(current), "Save", async (v) => {
     await put(where, vhostBody(v));
-    ctx.refresh();
     return "Saved.";
   });
   const remove = () => previewDialog({
@@ -219,14 +211,14 @@ function vhost(ctx, name) {
       return `Vhost ${name} deleted.`;
     },
   });
-  const limit = limitForm(ctx, "vhost", name);
+  const limit = limitForm("vhost", name);
   return {
     title: name, every: 5000, refresh, missing: `There is no vhost ${name}.`, back: ["admin/vhosts", "All vhosts"],
     content: [
       heading(h("h1", {}, name),
-        h("div", { class: "buttons" }, button("Edit", edit), button("Delete", remove, "danger"))),
-      h("div", { class: "grid two" }, card("Details", details), card("Limits", limits, limit)),
-      card("Permissions", permissions, permissionForm(ctx, { vhost: name }, "Set permissions")),
+        buttonRow(button("Edit", edit), button("Delete", remove, "danger"))),
+      twoColumns(card("Details", details), card("Limits", limits, limit)),
+      card("Permissions", permissions, permissionForm(ctx, { vhost: name })),
     ],
   };
 }
@@ -237,16 +229,12 @@ function policies(ctx) {
   const body = h("div", {}), operator = h("div", {});
   const fields = (kind, p) => [
     { name: "name", label: "Name", required: true, value: p?.name, readonly: p !== undefined },
-    p ? null : { name: "vhost", label: "Vhost", type: "select", options: ctx.vhosts, value: ctx.vhost || "/" },
+    p ? null : vhostField(ctx),
     { name: "pattern", label: "Pattern", value: p?.pattern, placeholder: "^orders\\.", hint: "Regular expression for queue or exchange names", required: true },
     { name: "apply", label: "Applies to", type: "select", options: kind === "policies" ? APPLY : APPLY.filter((a) => a !== "exchanges" && a !== "all"), value: p?.["apply-to"] ?? "queues" },
     { name: "priority", label: "Priority", type: "number", value: p?.priority ?? 0, hint: "The matching policy with the highest priority applies" },
     { name: "definition", label: "Definition", type: "json", rows: 5, wide: true, value: JSON.stringify(p?.definition ?? {}, null, 2), hint: `Such as {"max-length": 1000}. Valid keys: ${policyKeys(kind !== "policies").join(", ")}.` },
   ].filter(Boolean);
-  const changed = (text) => {
-    ctx.refresh();
-    return text;
-  };
   const edit = (kind, p) => previewDialog({
     title: p ? `Policy ${p.name}` : kind === "policies" ? "New policy" : "New operator policy", verb: "Save", kind: "primary", fields: fields(kind, p),
     request: async (v) => {
@@ -255,31 +243,30 @@ function policies(ctx) {
       if (!p) await refuseExisting(where, `Policy ${v.name}`);
       return { method: "PUT", where, body: without({ pattern: v.pattern, "apply-to": v.apply, priority: v.priority, definition: v.definition }) };
     },
-    done: (_, v) => changed(`Policy ${v.name} saved.`),
+    done: (_, v) => `Policy ${v.name} saved.`,
   });
   const remove = (kind, p) => previewDialog({
     title: "Delete policy", verb: "Delete", text: `${p.name} will no longer apply to matching queues and exchanges.`,
     request: () => ({ method: "DELETE", where: path(kind, p.vhost, p.name) }),
-    done: () => changed("Policy deleted."),
+    done: () => "Policy deleted.",
   });
   const list = (kind, rows, mayChange) => table(kind === "policies" ? "Policies" : "Operator policies", [
-    { title: "Name", class: "name", cell: (p) => p.name }, { title: "Vhost", cell: (p) => p.vhost }, { title: "Pattern", cell: (p) => h("code", {}, p.pattern) },
-    { title: "Applies to", cell: (p) => p["apply-to"] }, { title: "Priority", num: true, cell: (p) => String(p.priority) }, { title: "Definition", cell: (p) => objectFacts(p.definition) },
-    { title: "Actions", class: "act", cell: (p) => mayChange && [button("Edit", () => edit(kind, p), "small"), " ", button("Delete", () => remove(kind, p), "small")] },
+    text("Name", "name", { class: "name" }), VHOST, { title: "Pattern", cell: (p) => h("code", {}, p.pattern) },
+    text("Applies to", "apply-to"), { title: "Priority", num: true, cell: (p) => String(p.priority) }, { title: "Definition", cell: (p) => objectFacts(p.definition) },
+    actionColumn((p) => mayChange && [button("Edit", () => edit(kind, p), "small"), " ", button("Delete", () => remove(kind, p), "small")]),
   ], rows, "No policies.");
   const refresh = async (signal) => {
-    const scope = ctx.vhost ? path(ctx.vhost) : "";
-    const [mine, operators] = await Promise.all([get(`/policies${scope}`, {}, signal), get(`/operator-policies${scope}`, {}, signal)]);
+    const [mine, operators] = await Promise.all([get(`/policies${ctx.scope}`, {}, signal), get(`/operator-policies${ctx.scope}`, {}, signal)]);
     fill(body, list("policies", mine, true));
     fill(operator, list("operator-policies", operators, ctx.user.admin));
   };
   return {
     title: "Policies", vhosts: true, every: 5000, refresh,
     content: [
-      heading(h("h1", {}, "Policies"), h("div", { class: "buttons" }, button("New policy", () => edit("policies"), "primary"))),
+      heading(h("h1", {}, "Policies"), buttonRow(button("New policy", () => edit("policies"), "primary"))),
       h("section", { class: "card flush" }, body),
-      heading(h("h2", {}, "Operator policies"), h("div", { class: "buttons" }, ctx.user.admin && button("New operator policy", () => edit("operator-policies")))),
-      h("p", { class: "note" }, "Operator policies set limits that policies and arguments cannot exceed."),
+      heading(h("h2", {}, "Operator policies"), buttonRow(ctx.user.admin && button("New operator policy", () => edit("operator-policies")))),
+      note("Operator policies set limits that policies and arguments cannot exceed."),
       h("section", { class: "card flush" }, operator),
     ],
   };
@@ -320,10 +307,10 @@ function definitions(ctx) {
     title: "Definitions", every: 0, refresh: async () => {},
     content: [
       heading(h("h1", {}, "Definitions")),
-      h("p", { class: "note" }, "Users, vhosts, permissions, queues, exchanges, bindings and policies as one JSON file, in RabbitMQ's format. The file contains password hashes but no messages."),
+      note("Users, vhosts, permissions, queues, exchanges, bindings and policies as one JSON file, in RabbitMQ's format. The file contains password hashes but no messages."),
       h("div", { class: "grid two" },
         card("Export", save),
-        card("Import", h("p", { class: "note" }, "The whole file is validated first. Existing objects are kept, but users, permissions and policies in the file overwrite those with the same name."), restore)),
+        card("Import", note("The whole file is validated first. Existing objects are kept, but users, permissions and policies in the file overwrite those with the same name."), restore)),
     ],
   };
 }

@@ -3,10 +3,10 @@
 // A page is an object: title, content (nodes, made once), refresh(signal) (fetches and fills what changes) and
 // every (ms). Only the page that is shown asks the broker for anything, and only while its tab is visible.
 import { admin } from "./admin.js";
-import { Unreachable, call, get, login, loggedIn, loginMethods, logout, logoutOtherTabs, sessionExpired, shareLogin, watchLogout } from "./api.js";
+import { Unreachable, call, get, login, loggedIn, loginMethods, logout, logoutOtherTabs, path, sessionExpired, shareLogin, watchLogout } from "./api.js";
 import { cluster } from "./cluster.js";
 import { channels, connections } from "./connections.js";
-import { badge, fill, h, link } from "./dom.js";
+import { anchor, badge, button, capitalized, fill, h, link, quiet } from "./dom.js";
 import { exchanges } from "./exchanges.js";
 import { form } from "./form.js";
 import { health, leaveHealth, pollHealth } from "./health.js";
@@ -16,16 +16,16 @@ import { overview } from "./overview.js";
 import { queues } from "./queues.js";
 import { finishSSO, logoutURL, startSSO } from "./sso.js";
 import { streams } from "./streams.js";
+import { topics } from "./topics.js";
 import { trash } from "./trash.js";
 import { usage } from "./usage.js";
 
-const PAGES = { overview, connections, channels, exchanges, queues, streams, mqtt, trash, usage, health, nodes, cluster, admin };
-const TITLES = { overview: "Overview", connections: "Connections", channels: "Channels", exchanges: "Exchanges", queues: "Queues", streams: "Streams", mqtt: "MQTT", trash: "Trash", usage: "Usage", health: "Health", nodes: "Nodes", cluster: "Cluster", admin: "Admin" };
+const PAGES = { overview, connections, channels, exchanges, queues, streams, topics, mqtt, trash, usage, health, nodes, cluster, admin };
 const VHOST = "firemq.vhost", REFRESH = "firemq.refresh";
 const INTERVALS = [["", "Auto refresh"], ["10000", "Every 10 s"], ["30000", "Every 30 s"], ["300000", "Every 5 min"], ["0", "Paused"]];
 const EXPIRED = "The session has expired. Please log in again.";
 const DOCS = "https://github.com/firemq/firemq/blob/main/docs";
-const TOPICS = { exchanges: "exchanges", queues: "queues", streams: "streams", mqtt: "mqtt", trash: "trash", usage: "sharing", health: "troubleshooting", nodes: "memory", cluster: "cluster", users: "security", acls: "kafka-acls", policies: "policies", shovels: "shovels", federation: "federation" };
+const MANUAL = { exchanges: "exchanges", queues: "queues", streams: "streams", topics: "kafka", mqtt: "mqtt", trash: "trash", usage: "sharing", health: "troubleshooting", nodes: "memory", cluster: "cluster", users: "security", acls: "kafka-acls", policies: "policies", shovels: "shovels", federation: "federation" };
 
 const app = document.getElementById("app");
 let user = null; // who is logged in
@@ -119,17 +119,17 @@ function build(o) {
     alarm: h("div", { class: "alarm", role: "alert", hidden: true }), trouble: h("div", { class: "alarm", role: "alert", hidden: true }),
     nav: h("nav", { "aria-label": "Pages", onclick: () => void (frame.menu.ariaExpanded = false) }), main: h("main", { id: "main", tabindex: "-1" }),
   };
-  fill(frame.nav, Object.entries(TITLES).filter(([n]) => allowed(n)).map(([n, title]) =>
-    h("a", { href: link(n) }, title, n === "health" && frame.healthCount)));
+  fill(frame.nav, Object.keys(PAGES).filter(allowed).map((n) =>
+    anchor([n === "mqtt" ? "MQTT" : capitalized(n), n === "health" && frame.healthCount], n)));
   app.replaceChildren(
     h("div", { class: "frame" },
       h("aside", {},
         h("a", { class: "skip", href: "#main", onclick: (e) => (e.preventDefault(), frame.main.focus()) }, "Skip to content"),
         brand(), frame.menu, frame.nav,
-        h("footer", {}, frame.docs, h("p", { title: "Cluster name" }, o.cluster_name), h("p", { class: "quiet" }, `FireMQ ${o.product_version}`))),
+        h("footer", {}, frame.docs, h("p", { title: "Cluster name" }, o.cluster_name), quiet(`FireMQ ${o.product_version}`))),
       h("div", { class: "page" },
         h("header", { class: "top" }, frame.scope, frame.interval,
-          h("div", { class: "who" }, h("span", { class: "name" }, user.name), user.tags.map((t) => badge(t, "Tag")), h("button", { type: "button", class: "small", onclick: logOut }, "Log out"))),
+          h("div", { class: "who" }, h("span", { class: "name" }, user.name), user.tags.map((t) => badge(t, "Tag")), button("Log out", logOut, "small"))),
         frame.alarm, frame.trouble, frame.main)));
   fillVHosts();
 }
@@ -183,16 +183,16 @@ function route() {
   stop();
   const at = parse();
   const ctx = {
-    user, vhosts, vhost: vhost(), rest: at.rest, query: at.query, loadVHosts,
+    user, vhosts, vhost: vhost(), scope: vhost() && path(vhost()), rest: at.rest, query: at.query, loadVHosts,
     node: frame.node, healthCount: frame.healthCount, refresh: () => tick(true),
     remember: (q) => history.replaceState(null, "", `#${at.where}${q.size ? `?${q}` : ""}`),
     leave: (where) => (location.hash = where),
   };
   for (const a of frame.nav.children) a.ariaCurrent = a.hash === link(at.name) ? "page" : null;
   frame.menu.ariaExpanded = false;
-  frame.docs.href = `${DOCS}/${TOPICS[at.name === "admin" ? at.rest[0] : at.name] ?? "ui"}.md`;
+  frame.docs.href = `${DOCS}/${MANUAL[at.name === "admin" ? at.rest[0] : at.name] ?? "ui"}.md`;
   leaveHealth();
-  shown = PAGES[at.name](ctx);
+  shown = { ...PAGES[at.name](ctx), where: at.where };
   document.title = `${shown.title} – FireMQ`;
   frame.scope.hidden = shown.vhosts !== true;
   frame.select.value = vhost();
@@ -254,6 +254,8 @@ async function alarms(signal) {
 }
 
 window.addEventListener("hashchange", route);
+// After a deletion, the address has already left the page of the deleted object.
+window.addEventListener("changed", () => shown?.where === parse().where && tick(true));
 // The page reports an unreachable broker itself.
 window.addEventListener("restored", () => user && loadVHosts().then(route, route));
 document.addEventListener("visibilitychange", () => (document.hidden ? clearTimeout(timer) : interval() && tick()));

@@ -1,6 +1,6 @@
 // The cluster as the connected node sees it. This page works without a leader.
 import { del, get, path, put } from "./api.js";
-import { badge, button, bytes, card, duration, facts, fill, h, heading, num, tile } from "./dom.js";
+import { badge, button, bytes, card, duration, facts, fill, h, heading, num, rowButton, tile } from "./dom.js";
 import { ask, formDialog } from "./form.js";
 
 /**
@@ -10,29 +10,26 @@ import { ask, formDialog } from "./form.js";
  *   commit_delay: number, throttling: boolean, recovering: boolean, disk_full: boolean,
  *   diverged: boolean, claimed_by?: string, clock_offset: number,
  *   disk_slow?: boolean, disk_unstable?: boolean, forwarding_fails?: boolean }} Member
- * @typedef {{ user: { admin: boolean }, refresh: () => void }} Context
+ * @typedef {{ user: { admin: boolean } }} Context
  */
 
-/** @param {Context} ctx */
-function addNode(ctx) {
+function addNode() {
   formDialog("Add node", [
     { name: "name", label: "Name", required: true, hint: "The new node's --node-name." },
     { name: "address", label: "Peer address", required: true, placeholder: "host:25672" },
   ], "Add", async ({ name, address }) => {
     await put(path("cluster", "nodes", name), { address });
-    ctx.refresh();
     return `Node ${name} added. Start it with an empty data directory.`;
   });
 }
 
-/** @param {Context} ctx @param {Member} node */
-function removeNode(ctx, { name, role }) {
+/** @param {Member} node */
+function removeNode({ name, role }) {
   const handover = role === "leader" ? " It first transfers leadership, which disconnects all clients." : "";
   ask(`Remove node ${name}`, `The node can rejoin only with an empty data directory.${handover}`, "Remove", async () => {
     for (let retries = 3; ; retries--) {
       try {
         await del(path("cluster", "nodes", name));
-        ctx.refresh();
         return `Node ${name} removed.`;
       } catch (e) {
         if (e.status !== 503 || retries === 0) throw e;
@@ -41,6 +38,18 @@ function removeNode(ctx, { name, role }) {
     }
   }, name);
 }
+
+const WARNINGS = {
+  drained: ["drained", "The node accepts no clients, and leads only if no other node can"],
+  recovering: ["recovering", "The node's Raft log was damaged. It does not vote until it has caught up"],
+  disk_full: ["disk full", "The node cannot store log entries"],
+  disk_slow: ["disk slow", "The disk is much slower than those of the other nodes"],
+  disk_unstable: ["disk unstable", "The disk stalls repeatedly, which disconnects the node's clients"],
+  forwarding_fails: ["not forwarding", "The node cannot forward its clients to the leader"],
+  throttling: ["throttling", "Publishers are throttled until the node has caught up"],
+  mem_alarm: ["memory alarm", "The node is at its memory limit"],
+  disk_free_alarm: ["disk alarm", "The node is low on disk space or inodes"],
+};
 
 /** @param {Member} n @param {boolean} connected @param {false | (() => void)} remove */
 const member = (n, connected, remove) => card(n.name,
@@ -51,16 +60,8 @@ const member = (n, connected, remove) => card(n.name,
     n.diverged && badge("diverged", "The node's Raft log contradicts the leader's, so it is no copy of the data", "warn"),
     n.reachable && Boolean(n.claimed_by) && badge("claimed", `The node accepts no clients, because ${n.claimed_by} claims it`, "warn"),
     n.reachable && Math.abs(n.clock_offset) > 2000 && badge("wrong clock", `The node's clock differs by ${duration(Math.abs(n.clock_offset))}`, "warn"),
-    n.reachable && n.drained && badge("drained", "The node accepts no clients, and leads only if no other node can", "warn"),
-    n.reachable && n.recovering && badge("recovering", "The node's Raft log was damaged. It does not vote until it has caught up", "warn"),
-    n.reachable && n.disk_full && badge("disk full", "The node cannot store log entries", "warn"),
     n.commit_delay >= 1000 && badge("delaying commits", "Confirms wait for this node", "warn"),
-    n.reachable && n.disk_slow && badge("disk slow", "The disk is much slower than those of the other nodes", "warn"),
-    n.reachable && n.disk_unstable && badge("disk unstable", "The disk stalls repeatedly, which disconnects the node's clients", "warn"),
-    n.reachable && n.forwarding_fails && badge("not forwarding", "The node cannot forward its clients to the leader", "warn"),
-    n.reachable && n.throttling && badge("throttling", "Publishers are throttled until the node has caught up", "warn"),
-    n.reachable && n.mem_alarm && badge("memory alarm", "The node is at its memory limit", "warn"),
-    n.reachable && n.disk_free_alarm && badge("disk alarm", "The node is low on disk space or inodes", "warn")),
+    n.reachable && Object.entries(WARNINGS).map(([field, texts]) => n[field] && badge(...texts, "warn"))),
   facts([
     ["Peer address", n.address], ["Version", n.version], ["Error", n.error],
     ...(n.reachable ? [
@@ -69,7 +70,7 @@ const member = (n, connected, remove) => card(n.name,
       ["Disk free", n.disk_free > 0 ? bytes(n.disk_free) : null], ["Corrupt files", n.damaged_files || null],
     ] : []),
   ]),
-  remove && h("button", { type: "button", class: "small", "aria-label": `Remove ${n.name}`, onclick: remove }, "Remove"));
+  remove && rowButton("Remove", n.name, remove));
 
 /** @param {Context} ctx */
 export function cluster(ctx) {
@@ -92,14 +93,14 @@ export function cluster(ctx) {
     else if (healthy <= majority) text = "The cluster cannot survive the loss of another node.";
     notice.className = standalone || (c.serving && healthy > majority) ? "quiet" : "problem";
     fill(notice, text);
-    fill(actions, editable && button("Add node", () => addNode(ctx), "primary"));
+    fill(actions, editable && button("Add node", addNode, "primary"));
     tiles.hidden = standalone;
     fill(tiles,
       tile("Leader", c.leader || "none", `term ${num(c.term)}`),
       tile("Reachable voters", `${online} of ${voters.length}`, `${majority} needed`),
       tile("Leader changes", num(c.leader_changes), "since this node started"),
       tile("Forwarded", num(c.forwarded_connections), "connections to the leader"));
-    fill(members, c.nodes.map((n) => member(n, n.name === c.node, editable && (() => removeNode(ctx, n)))));
+    fill(members, c.nodes.map((n) => member(n, n.name === c.node, editable && (() => removeNode(n)))));
   };
   return {
     title: "Cluster", every: 2000, refresh,

@@ -1,9 +1,20 @@
-// The column chooser of a list. Without a saved choice, "extra" columns are hidden, and a phone
-// shows only the first column and the "phone" columns.
-import { h } from "./dom.js";
+// The columns of tables and lists.
+import { button, bytes, num, rate } from "./dom.js";
 import { formDialog } from "./form.js";
 
+/** @param {(value: any) => string} format @param {boolean} numeric */
+const column = (format, numeric = true) => (title, field, more) =>
+  ({ title, sort: field, num: numeric, cell: (row) => format(field.split(".").reduce((o, key) => o?.[key], row)), ...more });
+
+// These columns show one field of a row, and a list can be sorted by it.
+export const text = column((v) => v, false), count = column(num), size = column(bytes), perSecond = column(rate);
+
+export const actionColumn = (cell) => ({ title: "Actions", class: "act", cell });
+
+export const VHOST = text("Vhost", "vhost"), PHONE = { phone: true }, OPTIONAL = { class: "optional" };
+
 /**
+ * Without a saved choice, "extra" columns are hidden, and a phone shows only the first column and the "phone" columns.
  * @param {string} list @param {{ title: string, extra?: boolean, phone?: boolean }[]} all
  * @param {() => void} changed
  */
@@ -20,5 +31,5 @@ export function columnChooser(list, [first, ...rest], changed) {
       changed();
     });
   };
-  return { visible, button: h("button", { type: "button", onclick: choose }, "Columns") };
+  return { visible, button: button("Columns", choose) };
 }

@@ -1,10 +1,12 @@
 // Connections and channels: their lists, and the page of one.
 import { get, path } from "./api.js";
 import { Chart, drawRates, rates, window } from "./chart.js";
-import { anchor, badge, button, bytes, card, date, duration, facts, fill, h, heading, link, num, plural, objectFacts, rate, show, table, tile } from "./dom.js";
+import { PHONE, VHOST, count, perSecond, text } from "./columns.js";
+import { anchor, badge, badgeList, button, bytes, card, date, duration, facts, fill, h, link, num, objectFacts, plural, show, table, tile, twoColumns } from "./dom.js";
 import { findingsFor } from "./health.js";
 import { listPage } from "./list.js";
 import { sessionCards } from "./mqtt.js";
+import { objectPage } from "./object.js";
 import { previewDialog } from "./preview.js";
 import { consumerTable } from "./queues.js";
 
@@ -18,17 +20,17 @@ export function connections(ctx) {
   return listPage(ctx, {
     title: "Connections", what: "connections", sort: "name", where: () => "/connections",
     vhosts: true, query: { vhost: ctx.vhost }, by: "name, user or address",
-    fields: "name,user_provided_name,container_id,node,user,vhost,state,blocked_by,protocol,ssl,channels,connected_at,recv_oct_details.rate,send_oct_details.rate",
+    fields: "user_provided_name,blocked_by,ssl",
     empty: "No connections.",
     columns: [
-      { title: "Name", sort: "name", class: "name", cell: (c) => [h("a", { href: link("connections", c.name) }, alias(c) || c.name), alias(c) && h("small", {}, c.name)] },
-      { title: "Vhost", sort: "vhost", cell: (c) => c.vhost },
-      { title: "User", phone: true, sort: "user", cell: (c) => c.user },
+      { title: "Name", sort: "name", class: "name", cell: (c) => [anchor(alias(c) || c.name, "connections", c.name), alias(c) && h("small", {}, c.name)] },
+      VHOST,
+      text("User", "user", PHONE),
       { title: "State", phone: true, sort: "state", cell: (c) => [state(c.state), c.blocked_by && [" ", badge("vhost limit", c.blocked_by, "warn")]] },
       { title: "Protocol", sort: "protocol", cell: (c) => [c.protocol, c.ssl && [" ", badge("TLS", "Encrypted")]] },
-      { title: "Container ID", extra: true, sort: "container_id", cell: (c) => c.container_id },
-      { title: "Node", extra: true, sort: "node", cell: (c) => c.node },
-      { title: "Channels", sort: "channels", num: true, cell: (c) => num(c.channels) },
+      text("Container ID", "container_id", { extra: true }),
+      text("Node", "node", { extra: true }),
+      count("Channels", "channels"),
       { title: "From client", sort: "recv_oct_details.rate", num: true, cell: (c) => octets(c.recv_oct_details) },
       { title: "To client", sort: "send_oct_details.rate", num: true, cell: (c) => octets(c.send_oct_details) },
       { title: "Connected", sort: "connected_at", num: true, cell: (c) => duration(Date.now() - c.connected_at) },
@@ -38,22 +40,22 @@ export function connections(ctx) {
 
 const channelColumns = [
   { title: "Channel", sort: "name", class: "name", cell: (c) => anchor(c.name, "channels", c.name) },
-  { title: "User", sort: "user", cell: (c) => c.user },
-  { title: "Mode", cell: (c) => h("span", { class: "badges" }, c.confirm && badge("confirms", "Publisher confirms enabled"), c.transactional && badge("tx", "Transactional")) },
-  { title: "Consumers", sort: "consumer_count", num: true, cell: (c) => num(c.consumer_count) },
+  text("User", "user"),
+  { title: "Mode", cell: (c) => badgeList(c.confirm && badge("confirms", "Publisher confirms enabled"), c.transactional && badge("tx", "Transactional")) },
+  count("Consumers", "consumer_count"),
   { title: "Prefetch", sort: "prefetch_count", num: true, cell: prefetch },
-  { title: "Unacked", phone: true, sort: "messages_unacknowledged", num: true, cell: (c) => num(c.messages_unacknowledged) },
-  { title: "Unconfirmed", sort: "messages_unconfirmed", num: true, cell: (c) => num(c.messages_unconfirmed) },
-  { title: "Publish", sort: "message_stats.publish_details.rate", num: true, cell: (c) => rate(c.message_stats?.publish_details?.rate) },
-  { title: "Deliver", sort: "message_stats.deliver_get_details.rate", num: true, cell: (c) => rate(c.message_stats?.deliver_get_details?.rate) },
-  { title: "Ack", sort: "message_stats.ack_details.rate", num: true, cell: (c) => rate(c.message_stats?.ack_details?.rate) },
+  count("Unacked", "messages_unacknowledged", PHONE),
+  count("Unconfirmed", "messages_unconfirmed"),
+  perSecond("Publish", "message_stats.publish_details.rate"),
+  perSecond("Deliver", "message_stats.deliver_get_details.rate"),
+  perSecond("Ack", "message_stats.ack_details.rate"),
 ];
 
 const linkColumns = [
-  { title: "Link", class: "name", cell: (l) => l.link_name },
+  text("Link", "link_name", { class: "name" }),
   { title: "Role", cell: (l) => ("source_address" in l ? "consumer" : "publisher") },
   { title: "Address", phone: true, cell: (l) => l.source_address || l.target_address || "anonymous" },
-  { title: "Credit", phone: true, num: true, cell: (l) => num(l.credit) },
+  count("Credit", "credit", PHONE),
 ];
 
 export function channels(ctx) {
@@ -61,7 +63,7 @@ export function channels(ctx) {
   return listPage(ctx, {
     title: "Channels", what: "channels", sort: "name", where: () => "/channels",
     vhosts: true, query: { vhost: ctx.vhost }, by: "name, user or address",
-    fields: "name,user,confirm,transactional,consumer_count,prefetch_count,global_prefetch_count,messages_unacknowledged,messages_unconfirmed,message_stats.publish_details.rate,message_stats.deliver_get_details.rate,message_stats.ack_details.rate",
+    fields: "confirm,transactional,global_prefetch_count",
     empty: "There are no channels.", columns: channelColumns,
   });
 }
@@ -81,7 +83,7 @@ async function protocolCards(c, where, signal) {
 
 function connection(ctx, name) {
   const where = `/connections${path(name)}`;
-  const badges = h("span", { class: "badges" }), details = h("div", {}), client = h("div", {}), title = h("h1", {}, name), parts = h("div", { class: "grid" });
+  const badges = badgeList(), details = h("div", {}), client = h("div", {}), title = h("h1", {}, name), parts = h("div", { class: "grid" });
   const flow = new Chart("Bytes per second");
   const refresh = async (signal) => {
     const c = await get(where, window(60), signal);
@@ -115,16 +117,10 @@ function connection(ctx, name) {
       return "Connection closed.";
     },
   });
-  return {
-    title: name, every: 3000, refresh, missing: "This connection is closed.", back: ["connections", "All connections"],
-    content: [
-      heading(
-        h("div", {}, h("p", { class: "crumbs" }, anchor("Connections", "connections")), title, badges),
-        h("div", { class: "buttons" }, button("Close", close, "danger"))),
-      findingsFor(ctx, "connection", name),
-      h("div", { class: "grid two" }, flow.el, card("Details", details)), parts, card("Client properties", client),
-    ],
-  };
+  return objectPage(ctx, {
+    kind: "connection", name, title, badges, refresh, missing: "This connection is closed.", actions: button("Close", close, "danger"),
+    content: [findingsFor(ctx, "connection", name), twoColumns(flow.el, card("Details", details)), parts, card("Client properties", client)],
+  });
 }
 
 function channel(ctx, name) {
@@ -146,11 +142,8 @@ function channel(ctx, name) {
     ]));
     fill(consumers, consumerTable(c.consumer_details, true));
   };
-  return {
-    title: name, every: 3000, refresh, missing: "This channel is closed.", back: ["channels", "All channels"],
-    content: [
-      heading(h("div", {}, h("p", { class: "crumbs" }, anchor("Channels", "channels")), h("h1", {}, name))),
-      tiles, h("div", { class: "grid two" }, flow.el, card("Details", details)), card("Consumers", consumers),
-    ],
-  };
+  return objectPage(ctx, {
+    kind: "channel", name, refresh, missing: "This channel is closed.",
+    content: [tiles, twoColumns(flow.el, card("Details", details)), card("Consumers", consumers)],
+  });
 }

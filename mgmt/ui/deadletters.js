@@ -1,6 +1,6 @@
 // The dead letters of a queue, grouped by source queue and reason.
 import { get, path } from "./api.js";
-import { anchor, badge, button, duration, fill, h, num, plural, table } from "./dom.js";
+import { anchor, badge, button, buttonRow, duration, fill, h, num, plural, table } from "./dom.js";
 import { form } from "./form.js";
 
 const MAX_GROUPS = 1000; // every message can have another cause
@@ -45,7 +45,7 @@ export function deadLetters(vhost, queue, actions) {
     { title: "Oldest", num: true, class: "optional", cell: (g) => age(g.oldest_at) },
     { title: "Newest", num: true, class: "optional", cell: (g) => age(g.newest_at) },
     {
-      title: "Actions", class: "act", cell: ({ source_queue, reason }) => h("div", { class: "buttons" },
+      title: "Actions", class: "act", cell: ({ source_queue, reason }) => buttonRow(
         Object.entries(actions).map(([label, run]) => button(label, () => run({ source_queue, reason }), "small"))),
     },
   ];

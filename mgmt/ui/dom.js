@@ -61,6 +61,7 @@ const tenth = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
 
 export const num = (n) => (n === undefined || n === null ? "–" : whole.format(n instanceof LargeInt ? BigInt(n.digits) : n));
 export const plural = (n, noun, nouns = `${noun}s`) => `${num(n)} ${n === 1 ? noun : nouns}`;
+export const capitalized = (text) => text[0].toUpperCase() + text.slice(1);
 export const compact = (n) => (n < 10_000 ? (Number.isInteger(n) ? whole : tenth).format(n) : short.format(n));
 export const rate = (r) => (r ? `${compact(Math.abs(r) < 10 ? r : Math.round(r))}/s` : "0/s");
 
@@ -102,7 +103,20 @@ export const withTabs = (page, label, section, tabs, shown) => ({ ...page, conte
 
 export const badge = (text, title, kind = "") => h("span", { class: `badge ${kind}`, title }, text);
 
+export const badgeList = (...badges) => h("span", { class: "badges" }, badges);
+
 export const button = (text, onclick, kind) => h("button", { type: "button", class: kind, onclick }, text);
+
+// rowButton acts on the row with this name, which a screen reader announces.
+export const rowButton = (verb, name, onclick) => h("button", { type: "button", class: "small", "aria-label": `${verb} ${name}`, onclick }, verb);
+
+export const buttonRow = (...children) => h("div", { class: "buttons" }, children);
+
+export const note = (...children) => h("p", { class: "note" }, children);
+
+export const quiet = (...children) => h("p", { class: "quiet" }, children);
+
+export const twoColumns = (...children) => h("div", { class: "grid two" }, children);
 
 export const heading = (...children) => h("header", { class: "head" }, children);
 
@@ -131,8 +145,9 @@ export function table(label, columns, rows, empty) {
       h("tbody", {}, rows.map((r) => h("tr", {}, columns.map((c) => h("td", { class: kind(c) }, c.cell(r))))))));
 }
 
-// toast says what was done.
+// toast says what was done. The page then refreshes.
 export function toast(text) {
+  dispatchEvent(new Event("changed"));
   const el = h("div", { class: "toast" }, text);
   document.getElementById("toasts").append(el);
   setTimeout(() => el.remove(), 5000);

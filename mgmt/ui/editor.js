@@ -1,7 +1,7 @@
 // The dialog that publishes an edited copy of a message. It sends only the edits, and the broker takes
 // everything else from the original.
 import { path, post } from "./api.js";
-import { bytes, fill, h, show } from "./dom.js";
+import { bytes, fill, h, note, show } from "./dom.js";
 import { dialog, form } from "./form.js";
 import { parseJSON } from "./json.js";
 
@@ -33,8 +33,8 @@ function editable({ payload, payload_encoding: encoding }, data) {
 }
 
 /** @param {Record<string, any>} v The values of the form. */
-function destination({ exchange, routing_key: key, headers }) {
-  const further = [headers?.CC, headers?.BCC].filter(Array.isArray).flat();
+function destination({ exchange, routing_key: key, headers, keep_routing: direct }) {
+  const further = direct ? [] : [headers?.CC, headers?.BCC].filter(Array.isArray).flat();
   const target = ["", "amq.default"].includes(exchange) ? `the queue "${key}"` : `the exchange "${exchange}" with the routing key "${key}"`;
   return further.length > 0 ? `${target}, and also with the CC and BCC keys ${show(further)}` : target;
 }
@@ -61,7 +61,8 @@ export function editCopy(vhost, { queue, selection }, m, data, target = queue) {
     if (JSON.stringify(patch).includes("\ufffd")) throw new Error("An edited value has binary data, shown as \ufffd, which would be damaged. Undo that edit, or replace the whole value.");
     const edited = payload && v.payload !== payload.text;
     const { routed } = await post(`/queues${path(vhost, queue)}/messages/republish`, {
-      sequence: m.sequence, state: m.state, stored_at: m.stored_at, selection, exchange: v.exchange, routing_key: v.routing_key, properties: patch,
+      sequence: m.sequence, state: m.state, stored_at: m.stored_at, selection, exchange: v.exchange, routing_key: v.routing_key,
+      keep_routing: v.keep_routing || undefined, properties: patch,
       ...(edited && { payload: v.payload.replaceAll("\n", payload.lineEnd), payload_encoding: payload.encoding }),
     }).catch(explain);
     if (!routed) throw new Error(`The copy was not routed, so no queue received it. Check ${destination(v)}.`);
@@ -71,6 +72,7 @@ export function editCopy(vhost, { queue, selection }, m, data, target = queue) {
   const el = form([
     { name: "exchange", label: "Exchange", value: "amq.default", hint: "amq.default routes to the queue that the key names" },
     { name: "routing_key", label: "Routing key", value: target },
+    { name: "keep_routing", label: "Keep the original routing", type: "checkbox", wide: true, hint: "Only that queue gets the copy, which shows the original exchange and key" },
     payload && { name: "payload", label: payload.encoding === "base64" ? "Payload (base64)" : "Payload", type: "text", rows: 6, wide: true, value: payload.text },
     { name: "headers", label: "Headers", type: "json", rows: 6, wide: true, value: JSON.stringify({ ...recordKey, ...headers }, null, 2), hint: "Unedited values keep their exact types and bytes" },
     { name: "properties", label: "Properties", type: "json", rows: 3, wide: true, value: JSON.stringify(properties, null, 2) },
@@ -88,6 +90,6 @@ export function editCopy(vhost, { queue, selection }, m, data, target = queue) {
   el.addEventListener("input", showRoute);
   showRoute();
   const opened = dialog(`Edit a copy of message #${m.sequence}`, () => [
-    route, !payload && h("p", { class: "note" }, `The payload of ${bytes(m.payload_bytes)} is too large to edit here. The copy gets all of it.`), el,
+    route, !payload && note(`The payload of ${bytes(m.payload_bytes)} is too large to edit here. The copy gets all of it.`), el,
   ]);
 }

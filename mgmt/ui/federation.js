@@ -1,6 +1,7 @@
 // The federation page and its list of links.
 import { path } from "./api.js";
-import { h, heading, num } from "./dom.js";
+import { count, text } from "./columns.js";
+import { buttonRow, h, heading } from "./dom.js";
 import { pagedList } from "./list.js";
 import { action, setAside, stateBadge } from "./shovels.js";
 import { newUpstream, upstreamList } from "./upstreams.js";
@@ -12,20 +13,19 @@ const nameOf = (l) => `${l[l.type]} from ${l.upstream}`;
 const linkList = (ctx) => pagedList(ctx, {
   title: "Link list", what: "links", by: "name, upstream or state", empty: 'No links. A policy with the key "federation-upstream" starts them.',
   // Without a sort column, the broker lists failed links first.
-  where: () => `/federation-links${ctx.vhost && path(ctx.vhost)}`, query: { paginate: true },
-  fields: "id,node,vhost,type,exchange,queue,upstream,upstream_exchange,upstream_queue,uri,policy,status,blocked_status,error,forwarded,pending,set_aside,refused_message",
+  where: () => `/federation-links${ctx.scope}`, query: { paginate: true },
+  fields: "id,node,type,exchange,queue,upstream_exchange,upstream_queue,uri,blocked_status,error,refused_message",
   columns: [
     { title: "Link", sort: "upstream", class: "name", cell: (l) => [
       nameOf(l), h("small", { class: "quiet" }, `${l.type} ${l[`upstream_${l.type}`]} at ${l.uri}`), l.error && h("small", { class: "problem" }, l.error),
     ] },
     { title: "State", sort: "status", cell: stateBadge },
-    { title: "Vhost", sort: "vhost", optional: true, cell: (l) => l.vhost },
-    { title: "Policy", sort: "policy", optional: true, cell: (l) => l.policy },
-    ...[["Forwarded", "forwarded"], ["Unconfirmed", "pending"], ["Set aside", "set_aside"]]
-      .map(([title, sort]) => ({ title, sort, num: true, optional: true, cell: (l) => num(l[sort]) })),
-    { title: "Actions", class: "act", cell: (l) => h("div", { class: "buttons" },
-      l.refused_message && setAside(ctx, nameOf(l), l.refused_message),
-      action(ctx, "Restart", nameOf(l), "Unconfirmed messages return to the upstream.", path("federation-links", "vhost", l.vhost, l.id, l.node, "restart"))) },
+    text("Vhost", "vhost", { optional: true }),
+    text("Policy", "policy", { optional: true }),
+    ...[["Forwarded", "forwarded"], ["Unconfirmed", "pending"], ["Set aside", "set_aside"]].map(([title, field]) => count(title, field, { optional: true })),
+    { title: "Actions", class: "act", cell: (l) => buttonRow(
+      l.refused_message && setAside(nameOf(l), l.refused_message),
+      action("Restart", nameOf(l), "Unconfirmed messages return to the upstream.", path("federation-links", "vhost", l.vhost, l.id, l.node, "restart"))) },
   ],
 });
 

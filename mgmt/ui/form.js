@@ -1,5 +1,5 @@
 // Forms and dialogs.
-import { fill, h, toast } from "./dom.js";
+import { buttonRow, fill, h, toast } from "./dom.js";
 import { parseJSON, parseNumber } from "./json.js";
 
 let fields = 0;
@@ -80,7 +80,7 @@ export function form(list, buttons, { label, more } = {}) {
   const el = h("form", { "aria-label": label, onsubmit: (e) => (e.preventDefault(), act(buttons[0])) },
     h("div", { class: "fields" }, list.map(row)),
     more && h("details", {}, h("summary", {}, more.title), h("div", { class: "fields" }, more.fields.map(row))),
-    problem, h("div", { class: "buttons" }, controls));
+    problem, buttonRow(controls));
   updateButtons();
   return Object.assign(el, { updateButtons });
 }
@@ -130,3 +130,7 @@ export function ask(title, text, verb, run, typed) {
 
 // without drops what was left empty.
 export const without = (o) => Object.fromEntries(Object.entries(o).filter(([, v]) => v !== undefined && v !== ""));
+
+export const NAME_FIELD = { name: "name", label: "Name", required: true };
+
+export const vhostField = (ctx) => ({ name: "vhost", label: "Vhost", type: "select", options: ctx.vhosts, value: ctx.vhost || "/" });

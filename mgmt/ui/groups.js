@@ -1,6 +1,7 @@
 // The message groups and the delivery limits of a queue.
 import { get } from "./api.js";
-import { duration, h, num, plural, table } from "./dom.js";
+import { count } from "./columns.js";
+import { duration, h, num, plural, quiet, table } from "./dom.js";
 
 /** Returns rows for facts. @param {Record<string, any>} q */
 export const workQueueFacts = (q) => [
@@ -11,14 +12,14 @@ export const workQueueFacts = (q) => [
 
 const COLUMNS = [
   { title: "Key", class: "source", cell: (g) => h("code", {}, g.key || "?") },
-  { title: "Ready", num: true, cell: (g) => num(g.ready) },
-  { title: "In progress", num: true, cell: (g) => num(g.in_progress) },
-  { title: "Retrying", num: true, cell: (g) => num(g.retrying) },
+  count("Ready", "ready"),
+  count("In progress", "in_progress"),
+  count("Retrying", "retrying"),
   { title: "Oldest", num: true, cell: (g) => (g.oldest_at ? duration(Math.max(Date.now() - g.oldest_at, 0)) : "–") },
 ];
 
 /** An error stays in the card, because the page needs no read permission. @param {string} where @param {AbortSignal} signal */
 export const blockedGroups = (where, signal) => get(`${where}/groups`, {}, signal).then((v) => [
   table("Blocked groups", COLUMNS, v.list, "No group waits for a slot."),
-  v.blocked > 0 && h("p", { class: "quiet" }, `The longest and oldest of ${plural(v.blocked, "blocked group")}.`),
+  v.blocked > 0 && quiet(`The longest and oldest of ${plural(v.blocked, "blocked group")}.`),
 ], (e) => e.message);

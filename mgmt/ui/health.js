@@ -1,6 +1,6 @@
 // The broker's health report: its page, the count in the navigation, and panels on other pages.
 import { get } from "./api.js";
-import { badge, card, fill, h, heading, link, num } from "./dom.js";
+import { badge, card, fill, h, heading, link, num, quiet } from "./dom.js";
 
 const COLOURS = { critical: "critical", warning: "warn", note: "" };
 const INTERVAL = 15_000; // ms; a report visits every queue
@@ -10,8 +10,8 @@ let requested = 0;
 
 function objectPage(f, user) {
   if (f.code.startsWith("federation") && user.policies) return link("admin", "federation");
-  if (f.kind === "queue" || f.kind === "exchange") return link(`${f.kind}s`, f.vhost, f.name);
-  if (f.kind === "topic" || f.kind === "transaction") return link("streams");
+  if (["queue", "exchange", "topic"].includes(f.kind)) return link(`${f.kind}s`, f.vhost, f.name);
+  if (f.kind === "transaction") return link("streams");
   if (f.kind === "group") return link("streams", "kafka", f.vhost, f.name);
   if (f.kind === "connection") return link("connections", f.name);
   if (f.kind === "user") return user.admin && link("admin", "users", f.name);
@@ -113,6 +113,6 @@ export function health(ctx) {
   ]);
   return {
     title: "Health", every: 5000, refresh: () => pollHealth(ctx.healthCount, true),
-    content: [heading(h("h1", {}, "Health"), h("p", { class: "quiet" }, "Problems with their causes and fixes")), list],
+    content: [heading(h("h1", {}, "Health"), quiet("Problems with their causes and fixes")), list],
   };
 }

@@ -29,8 +29,8 @@ function parseAmount(limit, text) {
   return Math.round(Number(digits) * (binary ? 1024 : 1000) ** "bkmgt".indexOf(unit));
 }
 
-/** @param {any} ctx @param {"user" | "vhost"} kind @param {string} name */
-export const limitForm = (ctx, kind, name) => form([
+/** @param {"user" | "vhost"} kind @param {string} name */
+export const limitForm = (kind, name) => form([
   { name: "which", label: "Limit", type: "select", options: CHOICES[kind] },
   { name: "value", label: "Maximum", hint: "A number, or a size such as 10GiB. Leave empty for no limit." },
   kind === "vhost" && { name: "prefix", label: "Prefix", hint: "Optional. Limits the stored bytes of the names that begin with it." },
@@ -40,7 +40,6 @@ export const limitForm = (ctx, kind, name) => form([
     const where = path(`${kind}-limits`, name, prefix ? `${which}:${prefix}` : which);
     if (value.trim() === "") await del(where);
     else await put(where, { value: parseAmount(which, value.trim()) });
-    ctx.refresh();
     return "Limit saved.";
   },
 }], { label: "Set a limit" });

@@ -1,25 +1,27 @@
 // Lists that the broker filters, sorts and cuts into pages, so that ten thousand rows cost as much as fifty.
 import { get } from "./api.js";
 import { columnChooser } from "./columns.js";
-import { fill, h, heading, num } from "./dom.js";
+import { buttonRow, fill, h, heading, num } from "./dom.js";
 
 const SIZES = ["25", "50", "100", "500"];
 
-// listPage makes a page of a list. o: title, what ("queues"), where() (the path), fields (the columns asked for), columns
+// listPage makes a page of a list. o: title, what ("queues"), where() (the path), fields (those that no column sorts by), columns
 // { title, sort, cell, num }, actions (buttons), sort and desc (the first order). Its state is in the address, so that a link shows the same.
 export function listPage(ctx, o) {
   const { refresh, content } = pagedList(ctx, o, columnChooser(o.what, o.columns, ctx.refresh));
   return {
     title: o.title, vhosts: o.vhosts, every: 5000, refresh,
-    content: [heading(h("h1", {}, o.title), h("div", { class: "buttons" }, o.actions)), content],
+    content: [heading(h("h1", {}, o.title), buttonRow(o.actions)), content],
   };
 }
 
 const cellClass = (c) => `${c.num ? "num" : c.class ?? ""}${c.optional ? " optional" : ""}`;
 
-// pagedList is the filter, table and pager. o.query adds parameters; o.by names the searched fields.
+// pagedList is the filter, table and pager. o.query adds parameters; o.by names the searched fields, and
+// o.hides the rows that the broker omits by default.
 export function pagedList(ctx, o, chooser) {
   const q = ctx.query;
+  const fields = o.fields && [o.fields, ...o.columns.flatMap((c) => c.sort ?? [])].join();
   const body = h("div", {});
   const foot = h("nav", { class: "pager", "aria-label": `Pages of ${o.what}` });
   const problem = h("p", { class: "problem", role: "alert" });
@@ -36,7 +38,7 @@ export function pagedList(ctx, o, chooser) {
     type: "search", placeholder: `Filter by ${o.by ?? "name"}`, "aria-label": `Filter ${o.what} by ${o.by ?? "name"}`, value: state().name, spellcheck: "false",
     oninput: () => (clearTimeout(typing), typing = setTimeout(() => set({ name: filter.value }), 250)),
   });
-  const regex = h("input", { type: "checkbox", checked: state().regex, onchange: () => set({ regex: regex.checked }) });
+  const flag = (name, label) => h("label", { class: "inline" }, h("input", { type: "checkbox", checked: q.get(name) === "1", onchange: (e) => set({ [name]: e.target.checked }) }), label);
   const size = h("select", { "aria-label": "Rows per page", onchange: () => set({ size: size.value }) },
     SIZES.map((s) => h("option", { value: s, selected: s === state().size }, `${s} rows`)));
 
@@ -52,7 +54,7 @@ export function pagedList(ctx, o, chooser) {
     const s = state();
     let answer;
     try {
-      answer = await get(o.where(), { ...o.query, page: s.page, page_size: s.size, sort: s.sort, sort_reverse: s.desc, search: s.name, use_regex: s.regex ? "true" : undefined, columns: o.fields }, signal);
+      answer = await get(o.where(), { ...o.query, ...(o.hides && { [`hide_${o.hides}`]: !q.has("all") }), page: s.page, page_size: s.size, sort: s.sort, sort_reverse: s.desc, search: s.name, use_regex: s.regex ? "true" : undefined, columns: fields }, signal);
     } catch (e) {
       if (e.error === "page_out_of_range") return set({ page: null });
       if (e.status !== 400) throw e;
@@ -79,7 +81,7 @@ export function pagedList(ctx, o, chooser) {
   return {
     refresh, filter,
     content: [
-      h("div", { class: "filter" }, filter, h("label", { class: "inline" }, regex, "Regular expression"), size, chooser?.button),
+      h("div", { class: "filter" }, filter, flag("regex", "Regular expression"), o.hides && flag("all", `Show ${o.hides}`), size, chooser?.button),
       problem, h("section", { class: "card flush" }, body), foot,
     ],
   };

@@ -1,7 +1,8 @@
 // What the pages of queues and exchanges have in common: publishing, reading and binding.
 import { call, exchangeName, get, path, post } from "./api.js";
+import { actionColumn } from "./columns.js";
 import { deadLetters } from "./deadletters.js";
-import { badge, button, bytes, card, duration, fill, h, link, num, objectFacts, plural, table } from "./dom.js";
+import { anchor, badge, button, buttonRow, bytes, card, duration, fill, h, note, num, objectFacts, plural, table } from "./dom.js";
 import { ask, form, without } from "./form.js";
 import { pagedList } from "./list.js";
 import { SHOWN, messageRow, messageTable } from "./messagetable.js";
@@ -175,7 +176,7 @@ export const KEY_FIELD = { name: "record_key", label: "Record key", hint: "as Ka
 export function browser(ctx, vhost, queue, { stream, held }) {
   const states = held ? ["held"] : ["ready", "unacked", "delayed", "retrying", "retained"];
   const out = h("div", { class: "messages" });
-  const more = h("div", { class: "buttons" });
+  const more = buttonRow();
   const said = h("p", { class: "quiet", "aria-live": "polite" });
   const gaps = h("div", { role: "status" });
   const tools = h("div", { class: "tools", role: "group", "aria-label": "Message actions", hidden: true });
@@ -210,8 +211,8 @@ export function browser(ctx, vhost, queue, { stream, held }) {
     },
     "Replay group…": (cause) => treat(vhost, queue, "replay", { filter: cause, limit: 1_000_000, rate: 100 }, reload),
   });
-  tools.append(h("label", { class: "inline" }, all, "Select all shown"), target, h("div", { class: "buttons" }, Object.entries(DEEDS).filter(([name]) => !held || name !== "replay").map(([name, deed]) =>
-    h("button", { type: "button", class: `small ${deed.kind ?? ""}`, onclick: () => treat(vhost, queue, name, { picked: picked(), selection, filter, state: last.state }, reload) }, `${deed.title}…`))));
+  tools.append(h("label", { class: "inline" }, all, "Select all shown"), target, buttonRow(Object.entries(DEEDS).filter(([name]) => !held || name !== "replay").map(([name, deed]) =>
+    button(`${deed.title}…`, () => treat(vhost, queue, name, { picked: picked(), selection, filter, state: last.state }, reload), `small ${deed.kind ?? ""}`))));
   const page = async (query, cursor) => {
     const where = messagesPath(vhost, queue, last.state);
     const request = ++requests;
@@ -272,9 +273,9 @@ export function browser(ctx, vhost, queue, { stream, held }) {
   browsedState = formState();
   el.addEventListener("input", count);
   browse({ count: 20, state: stream ? "stored" : states[0] }).catch((e) => fill(said, e.message));
-  const note = stream ? "Browsing does not affect consumers or stored offsets."
+  const about = stream ? "Browsing does not affect consumers or stored offsets."
     : "Browsing does not change message order, delivery counts or redelivered flags. You can move, copy or delete messages that are ready or scheduled.";
-  return [!stream && !held && card("Dead letters", causes.content), card("Browse and search", h("p", { class: "note" }, note), el, said, gaps, !stream && tools, out, more)];
+  return [!stream && !held && card("Dead letters", causes.content), card("Browse and search", note(about), el, said, gaps, !stream && tools, out, more)];
 }
 
 // holders lists who has the messages that are not acknowledged, those first that were delivered first.
@@ -289,14 +290,14 @@ function holders(vhost, queue) {
         { title: "Delivered", cell: (m) => `${duration(m.unacked_age)} ago` },
         { title: "To", cell: (m) => (m.consumer_tag ? h("code", {}, m.consumer_tag) : "basic.get") },
         { title: "User", cell: (m) => m.user },
-        { title: "Channel", cell: (m) => h("a", { href: link("channels", channel(m)) }, channel(m)) },
+        { title: "Channel", cell: (m) => anchor(channel(m), "channels", channel(m)) },
         { title: "Delivery tag", num: true, cell: (m) => num(m.delivery_tag) },
         { title: "Size", num: true, cell: (m) => bytes(m.payload_bytes) },
         { title: "Flags", cell: (m) => m.redelivered && badge("redelivered", "The message was delivered before") },
       ], list, "No unacknowledged messages."));
     },
   }], { label: "List deliveries" });
-  return [h("p", { class: "note" }, "Unacknowledged deliveries, oldest first. Closing a connection requeues its messages."), el, out];
+  return [note("Unacknowledged deliveries, oldest first. Closing a connection requeues its messages."), el, out];
 }
 
 // messagesOf are the ways to see the messages of a queue.
@@ -327,29 +328,26 @@ function reader(ctx, vhost, queue) {
       text: "Take", kind: "danger", run: async (v) => void ask("Take messages", `Up to ${plural(v.count, "message")} will be shown here and removed from the queue.`, "Take", async () => `${num(await fetchThem(v, true))} taken.`),
     },
   ], { label: "Read messages" });
-  return [h("p", { class: "note" }, "Peek shows the messages and changes nothing. Take removes them."), el, out];
+  return [note("Peek shows the messages and changes nothing. Take removes them."), el, out];
 }
 
-export const exchangeLink = (vhost, name) => h("a", { href: link("exchanges", vhost, exchangeName(name)) }, name === "" ? "(default)" : name);
+export const exchangeLink = (vhost, name) => anchor(name === "" ? "(default)" : name, "exchanges", vhost, exchangeName(name));
 
 // end names what a binding leads to.
-const end = (b) => h("a", { href: b.destination_type === "queue" ? link("queues", b.vhost, b.destination) : link("exchanges", b.vhost, exchangeName(b.destination)) }, b.destination);
+const end = (b) => anchor(b.destination, `${b.destination_type}s`, b.vhost, exchangeName(b.destination));
 
 // bindingList lists bindings, with the end that the page is not about.
 export function bindingList(ctx, where, other, empty) {
   const unbind = (b) => previewDialog({
     title: "Unbind", verb: "Unbind", text: `Messages from ${b.source} with the key "${b.routing_key}" will no longer reach ${b.destination}.`,
     request: () => ({ method: "DELETE", where: `/bindings${path(b.vhost, "e", b.source, b.destination_type[0], exchangeName(b.destination), b.properties_key)}` }),
-    done() {
-      ctx.refresh();
-      return "Unbound.";
-    },
+    done: () => "Unbound.",
   });
   const columns = [
     other === "source" ? { title: "From exchange", cell: (b) => exchangeLink(b.vhost, b.source) } : { title: "To", cell: (b) => [end(b), " ", badge(b.destination_type, "")] },
     { title: "Routing key", cell: (b) => h("code", {}, b.routing_key) },
     { title: "Arguments", cell: (b) => objectFacts(b.arguments, "") },
-    { title: "Actions", class: "act", cell: (b) => button("Unbind", () => unbind(b), "small") },
+    actionColumn((b) => button("Unbind", () => unbind(b), "small")),
   ];
   const what = other === "source" ? "incoming bindings" : "outgoing bindings";
   // A page can have two such lists, so their state stays out of the URL.
@@ -358,7 +356,7 @@ export function bindingList(ctx, where, other, empty) {
 }
 
 // binder is a form that binds; from and to are given, or asked for.
-export function binder(ctx, vhost, { from, to }) {
+export function binder(vhost, { from, to }) {
   const list = [
     from === undefined && { name: "source", label: "From exchange", required: true },
     to === undefined && { name: "kind", label: "To", type: "select", options: [["q", "queue"], ["e", "exchange"]] },
@@ -370,7 +368,6 @@ export function binder(ctx, vhost, { from, to }) {
     text: "Bind", run: async (v, el) => {
       await post(`/bindings${path(vhost, "e", from ?? v.source, to?.kind ?? v.kind, to?.name ?? v.destination)}`, { routing_key: v.routing_key, arguments: v.arguments });
       el.reset();
-      ctx.refresh();
       return "Bound.";
     },
   }], { label: "Bind" });

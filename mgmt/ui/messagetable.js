@@ -1,5 +1,5 @@
 // Messages as a table with one expandable row each.
-import { anchor, badge, bytes, date, download, duration, fill, h, objectFacts, plural, show, table, toast } from "./dom.js";
+import { anchor, badge, button, buttonRow, bytes, date, download, duration, fill, h, objectFacts, plural, quiet, show, table, toast } from "./dom.js";
 import { EDITABLE, editCopy } from "./editor.js";
 import { indent } from "./json.js";
 
@@ -67,11 +67,9 @@ function payload(m, fetchFull, edit) {
       else fill(text, view.Raw ? raw : pretty);
     },
   }), name);
-  const action = (label, run, whole = true) => h("button", {
-    type: "button", class: "small",
-    onclick: () => Promise.resolve(whole && truncated && fetchFull ? fetchFull() : m).then(run).catch((e) => toast(e.message)),
-  }, label);
-  return [text, h("div", { class: "buttons" },
+  const action = (label, run, whole = true) =>
+    button(label, () => Promise.resolve(whole && truncated && fetchFull ? fetchFull() : m).then(run).catch((e) => toast(e.message)), "small");
+  return [text, buttonRow(
     action("Copy payload", (full) => copy(full.payload).then(() => toast("Copied."))),
     action("Download", (full) => download(`message-${m.sequence ?? "taken"}.bin`, decode(full))),
     edit && action("Edit a copy…", edit, m.payload_bytes <= EDITABLE),
@@ -90,7 +88,7 @@ function metadata(m) {
   if (properties.delivery_mode) properties.delivery_mode = properties.delivery_mode === 2 ? "persistent" : "transient";
   if (properties.timestamp < 1e11) properties.timestamp += ` (${time(properties.timestamp)})`;
   return [
-    h("p", { class: "quiet" }, [
+    quiet([
       bytes(m.payload_bytes), m.stored_at ? `stored ${date(m.stored_at)}` : m.age > 0 && `queued for ${duration(m.age)}`, m.due_at && `due ${date(m.due_at)}`,
       m.expires_at && `expires ${date(m.expires_at)}`, m.redelivered && (m.delivery_count > 0 ? `redelivered ${plural(m.delivery_count, "time")}` : "redelivered"),
     ].filter(Boolean).join(", ")),
@@ -124,14 +122,14 @@ export function messageRow(vhost, m, { index, open, checkbox, partition, fetchFu
   const edit = source && ((full) => editCopy(vhost, source, full, decode(full), death?.queue));
   const toggle = () => {
     const details = body.rows[1];
-    button.setAttribute("aria-expanded", !details);
+    number.setAttribute("aria-expanded", !details);
     if (details) return details.remove();
     body.append(h("tr", {}, h("td", { colspan: COLUMNS.length, class: "expanded" }, metadata(m),
       m.tombstone ? h("p", {}, "The value is null. In a compacted stream, this deletes the key.") : !m.unreadable && payload(m, fetchFull, edit))));
   };
-  const button = h("button", { type: "button", class: "small plain", "aria-expanded": "false", onclick: toggle }, `#${m.sequence ?? index + 1}`);
+  const number = h("button", { type: "button", class: "small plain", "aria-expanded": "false", onclick: toggle }, `#${m.sequence ?? index + 1}`);
   const cells = [
-    h("span", { class: "inline" }, checkbox, button), partition && anchor(partition, "queues", vhost, partition), m.stored_at && date(m.stored_at), show(death?.reason),
+    h("span", { class: "inline" }, checkbox, number), partition && anchor(partition, "queues", vhost, partition), m.stored_at && date(m.stored_at), show(death?.reason),
     death && anchor(death.queue, "queues", vhost, death.queue), time(death?.time), m.routing_key, recordKey(m),
     [m.tombstone && badge("tombstone", "The value is null"), m.unreadable && badge("damaged", "The message cannot be read from disk", "warn"),
       m.payload_encoding === "base64" && badge("base64", "Payload encoding"), h("code", {}, m.payload.slice(0, 200))],

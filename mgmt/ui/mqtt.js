@@ -1,8 +1,10 @@
 // MQTT sessions and retained messages.
 import { get, path } from "./api.js";
-import { anchor, badge, bytes, card, date, duration, facts, fill, h, heading, num, table, withTabs } from "./dom.js";
+import { PHONE, VHOST, actionColumn, count, size, text } from "./columns.js";
+import { anchor, badge, bytes, card, date, duration, facts, fill, h, heading, num, quiet, rowButton, table, withTabs } from "./dom.js";
 import { form } from "./form.js";
 import { listPage, pagedList } from "./list.js";
+import { objectPage } from "./object.js";
 import { previewDialog } from "./preview.js";
 
 /** @typedef {Record<string, any>} Session */
@@ -31,14 +33,14 @@ function expiry(s) {
 /** @param {Record<string, any>} ctx */
 const sessions = (ctx) => listPage(ctx, {
   title: "MQTT sessions", what: "sessions", by: "client ID", vhosts: true, empty: "No MQTT sessions.",
-  where: () => `/mqtt/sessions${ctx.vhost && path(ctx.vhost)}`,
+  where: () => `/mqtt/sessions${ctx.scope}`,
   columns: [
     { title: "Client ID", sort: "client_id", class: "name", cell: (s) => anchor(s.client_id, "mqtt", "sessions", s.vhost, s.client_id) },
-    { title: "Vhost", sort: "vhost", cell: (s) => s.vhost },
-    { title: "User", sort: "user", cell: (s) => s.user },
+    VHOST,
+    text("User", "user"),
     { title: "State", phone: true, sort: "state", cell: state },
-    { title: "Subscriptions", sort: "subscription_count", num: true, cell: (s) => num(s.subscription_count) },
-    { title: "Queued", phone: true, sort: "messages", num: true, cell: (s) => num(s.messages) },
+    count("Subscriptions", "subscription_count"),
+    count("Queued", "messages", PHONE),
     { title: "Expires", cell: expiry },
   ],
 });
@@ -59,27 +61,24 @@ export function sessionCards(s) {
         ["Topic", w.topic], ["QoS", w.qos], ["Retain", w.retain ? "yes" : "no"], ["Delay", duration(w.delay_interval * 1000)], ["Size", bytes(w.payload_bytes)],
       ]) : h("p", { class: "empty" }, "No will."))),
     card("Subscriptions", table("Subscriptions", [
-      { title: "Topic filter", class: "name", cell: (sub) => sub.filter },
+      text("Topic filter", "filter", { class: "name" }),
       { title: "QoS", num: true, cell: (sub) => sub.qos },
       { title: "Options", cell: (sub) => [sub.no_local && "no local", sub.retain_as_published && "retain as published"].filter(Boolean).join(", ") },
       { title: "Queue", class: "optional", cell: (sub) => queue(sub.queue) },
-    ], s.subscriptions, "No subscriptions."), hidden > 0 && h("p", { class: "quiet" }, `${num(hidden)} more are not shown.`)),
+    ], s.subscriptions, "No subscriptions."), hidden > 0 && quiet(`${num(hidden)} more are not shown.`)),
   ];
 }
 
 /** @param {string} vhost @param {string} id */
 function session(vhost, id) {
-  const owner = h("p", { class: "quiet" }), body = h("div", { class: "grid" });
+  const owner = quiet(), body = h("div", { class: "grid" });
   /** @param {AbortSignal} signal */
   const refresh = async (signal) => {
     const s = await get(path("mqtt", "sessions", vhost, id), {}, signal);
     fill(owner, `User ${s.user}, vhost ${vhost}`);
     fill(body, sessionCards(s));
   };
-  return {
-    title: id, every: 3000, refresh, missing: "This session has ended.", back: ["mqtt", "All MQTT sessions"],
-    content: [heading(h("div", {}, h("p", { class: "crumbs" }, anchor("MQTT sessions", "mqtt")), h("h1", {}, id), owner)), body],
-  };
+  return objectPage({}, { kind: "MQTT session", name: id, list: "mqtt", badges: owner, refresh, missing: "This session has ended.", content: body });
 }
 
 /** @param {Record<string, any>} ctx */
@@ -92,21 +91,18 @@ function retained(ctx) {
     title: "Delete retained messages", verb: "Delete", typed, text: `New subscribers to ${filter} will get no retained message.`,
     request: () => ({ method: "POST", where: `${where}/delete`, body: { topic_filter: filter } }),
     details: ({ retained: { refused } }) => (refused ? [`${num(refused)} will be kept for lack of permission.`] : []),
-    done: ({ deleted, refused }) => {
-      ctx.refresh();
-      return `${num(deleted)} deleted${refused ? `, ${num(refused)} kept for lack of permission` : ""}.`;
-    },
+    done: ({ deleted, refused }) => `${num(deleted)} deleted${refused ? `, ${num(refused)} kept for lack of permission` : ""}.`,
   });
   const list = pagedList(ctx, {
     title: "Topics", what: "retained messages", by: "text in the topic", where: () => where, query, empty: "No retained messages.",
     columns: [
-      { title: "Topic", sort: "topic", class: "name", cell: (m) => m.topic },
+      text("Topic", "topic", { class: "name" }),
       { title: "Payload", class: "preview", optional: true, cell: (m) => [m.payload_encoding === "base64" && badge("base64", "Payload encoding"), h("code", {}, m.payload)] },
-      { title: "Size", sort: "payload_bytes", num: true, cell: (m) => bytes(m.payload_bytes) },
+      size("Size", "payload_bytes"),
       { title: "QoS", num: true, optional: true, cell: (m) => m.qos },
-      { title: "Publisher", sort: "client_id", optional: true, cell: (m) => m.client_id },
+      text("Publisher", "client_id", { optional: true }),
       { title: "Expires", optional: true, cell: (m) => (m.expires_at ? date(m.expires_at) : "never") },
-      { title: "Actions", class: "act", cell: (m) => h("button", { type: "button", class: "small", "aria-label": `Delete ${m.topic}`, onclick: () => remove(m.topic) }, "Delete") },
+      actionColumn((m) => rowButton("Delete", m.topic, () => remove(m.topic))),
     ],
   });
   /** @param {{ filter: string }} values */
@@ -135,7 +131,7 @@ function retained(ctx) {
   return {
     title: "Retained messages", vhosts: true, every: 10_000, refresh,
     content: [
-      heading(h("div", {}, h("h1", {}, "Retained messages"), h("p", { class: "quiet" }, `Vhost ${vhost}`))),
+      heading(h("div", {}, h("h1", {}, "Retained messages"), quiet(`Vhost ${vhost}`))),
       card(null, topicForm, narrowed),
       denied, list.content,
     ],

@@ -1,6 +1,6 @@
 // The resources and memory breakdown of a node.
 import { get, path } from "./api.js";
-import { bytes, card, facts, fill, h, link, table } from "./dom.js";
+import { bytes, card, facts, fill, h, link, table, twoColumns } from "./dom.js";
 import { findingsFor } from "./health.js";
 import { node as resources } from "./overview.js";
 
@@ -27,6 +27,6 @@ export function nodes(ctx) {
   };
   return {
     title: name, every: 5000, refresh, missing: `There is no node ${name}.`, back: ["nodes", "All nodes"],
-    content: [tabs, h("h1", {}, name), findingsFor(ctx, "node", name), h("div", { class: "grid two" }, card("Resources", usage), card("Memory by category", memory))],
+    content: [tabs, h("h1", {}, name), findingsFor(ctx, "node", name), twoColumns(card("Resources", usage), card("Memory by category", memory))],
   };
 }

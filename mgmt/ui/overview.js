@@ -2,7 +2,7 @@
 import { get } from "./api.js";
 import { bucketCard, bucketStatus } from "./bucket.js";
 import { Chart, drawLengths, drawRates, rangeSelect, window } from "./chart.js";
-import { anchor, badge, bytes, card, compact, duration, facts, fill, h, heading, link, num, plural, rate, table, tile } from "./dom.js";
+import { anchor, badge, buttonRow, bytes, card, compact, duration, facts, fill, h, heading, link, num, plural, rate, table, tile, twoColumns } from "./dom.js";
 import { topFindings } from "./health.js";
 
 const meter = (label, value, limit, text, high) =>
@@ -89,9 +89,9 @@ export function overview(ctx) {
   return {
     title: "Overview", every: 5000, refresh,
     content: [
-      heading(h("h1", {}, "Overview"), h("div", { class: "buttons" }, range)),
-      topFindings(ctx), tiles, h("div", { class: "grid two" }, lengths.el, flow.el), counts, backup,
-      ctx.user.monitors && h("div", { class: "grid two" }, machine, card("Ports", ports)),
+      heading(h("h1", {}, "Overview"), buttonRow(range)),
+      topFindings(ctx), tiles, twoColumns(lengths.el, flow.el), counts, backup,
+      ctx.user.monitors && twoColumns(machine, card("Ports", ports)),
       h("div", { class: "grid three" }, churnCharts.map(([chart]) => chart.el)),
     ],
   };

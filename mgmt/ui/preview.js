@@ -19,6 +19,8 @@ import { describeUndo, offerUndo } from "./undo.js";
  * @property {string} [typed] Text that the user must type first.
  * @property {boolean} [erases] The action can bypass the trash.
  * @property {object[]} [fields] Changing one discards the preview.
+ * @property {object} [more] Further fields, as in a form.
+ * @property {boolean} [edits] There is nothing to preview until a field has changed.
  * @property {(values: Values) => Request | Promise<Request>} request
  * @property {(preview: Preview, values: Values) => string[]} [details] Sentences to show before the effects.
  * @property {Perform} [perform] For an action that does not accept max-lost.
@@ -119,11 +121,11 @@ export function previewDialog(action) {
     }
   };
 
-  const options = form(fields, [{ text: fields.length > 0 ? "Preview" : "Refresh preview", kind: "", run: load }], { label: "Options" });
-  const enabled = () => shown !== undefined && (shown.preview.transfer?.done !== 0 || shown.preview.transfer.restored !== undefined);
+  const options = form(fields, [{ text: fields.length > 0 ? "Preview" : "Refresh preview", kind: "", run: load }], { label: "Options", more: action.more });
+  const enabled = () => shown !== undefined && shown.preview.queues?.done !== 0 && (shown.preview.transfer?.done !== 0 || shown.preview.transfer.restored !== undefined);
   const confirm = confirmation({ ...action, run, enabled }, () => el.close());
   const el = dialog(action.title, () => [action.text && h("p", {}, action.text), options, h("div", { class: "outcome" }, effects, erasure, offer), confirm]);
   el.addEventListener("close", () => loading.abort());
   options.addEventListener("input", discard);
-  if (options.checkValidity()) options.requestSubmit();
+  if (!action.edits && options.checkValidity()) options.requestSubmit();
 }

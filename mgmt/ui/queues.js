@@ -1,13 +1,16 @@
 // Queues: the list, and the page of one.
 import { get, path, post, put } from "./api.js";
+import { bulkDialog } from "./bulk.js";
 import { Chart, drawLengths, drawRates, rangeSelect, window } from "./chart.js";
-import { anchor, badge, button, bytes, card, date, duration, facts, fill, h, heading, link, num, objectFacts, plural, rate, table, tile, toast } from "./dom.js";
-import { ask, formDialog, without } from "./form.js";
+import { OPTIONAL, PHONE, VHOST, count, perSecond, size, text } from "./columns.js";
+import { anchor, badge, badgeList, button, bytes, card, date, duration, facts, fill, h, link, num, objectFacts, plural, rate, table, tile, toast, twoColumns } from "./dom.js";
+import { NAME_FIELD, ask, formDialog, vhostField, without } from "./form.js";
 import { blockedGroups, workQueueFacts } from "./groups.js";
 import { findingsFor } from "./health.js";
 import { groupsOf } from "./kafka.js";
 import { listPage } from "./list.js";
 import { binder, bindingList, messagesOf, publisher, tabs } from "./messages.js";
+import { objectPage } from "./object.js";
 import { previewDialog } from "./preview.js";
 import { BADGES, FIELDS } from "./queuekeys.js";
 import { topicSettings } from "./topicsettings.js";
@@ -53,8 +56,8 @@ export const enteredArguments = (v) => ({ ...without(Object.fromEntries(FIELDS.m
 
 function create(ctx) {
   formDialog("New queue", [
-    { name: "name", label: "Name", required: true },
-    { name: "vhost", label: "Vhost", type: "select", options: ctx.vhosts, value: ctx.vhost || "/" },
+    NAME_FIELD,
+    vhostField(ctx),
     { name: "type", label: "Type", type: "select", options: [["", "vhost default"], "classic", "quorum", "stream"] },
     { name: "durable", label: "Durable", type: "checkbox", value: true },
     { name: "auto_delete", label: "Auto-delete", type: "checkbox" },
@@ -62,7 +65,6 @@ function create(ctx) {
   ], "Create", async (v) => {
     const args = { ...without({ "x-queue-type": v.type }), ...enteredArguments(v) };
     await put(`/queues${path(v.vhost, v.name)}`, { durable: v.durable, auto_delete: v.auto_delete, arguments: args });
-    ctx.refresh();
     return `Queue ${v.name} created.`;
   }, { more: { title: "Limits and dead letters", fields: argumentFields("queue") } });
 }
@@ -70,26 +72,26 @@ function create(ctx) {
 export function queues(ctx) {
   if (ctx.rest.length === 2) return queue(ctx, ...ctx.rest);
   return listPage(ctx, {
-    title: "Queues", what: "queues", vhosts: true, sort: "name",
-    where: () => (ctx.vhost ? `/queues${path(ctx.vhost)}` : "/queues"),
-    fields: "name,vhost,type,state,durable,auto_delete,exclusive,arguments,compaction,policy,operator_policy,messages,messages_ready,messages_unacknowledged,messages_delayed,stored_bytes,oldest_message_age,consumers,message_stats.publish_details.rate,message_stats.deliver_get_details.rate,message_stats.ack_details.rate",
-    actions: button("New queue", () => create(ctx), "primary"),
+    title: "Queues", what: "queues", hides: "partitions", vhosts: true, sort: "name",
+    where: () => `/queues${ctx.scope}`,
+    fields: "state,durable,auto_delete,exclusive,arguments,compaction,policy,operator_policy",
+    actions: [["Purge", "Delete"].map((verb) => button(`${verb} matching…`, () => bulkDialog(ctx, verb))), button("New queue", () => create(ctx), "primary")],
     empty: "There are no queues here yet.",
     columns: [
       { title: "Name", sort: "name", class: "name", cell: queueLink },
-      { title: "Vhost", sort: "vhost", cell: (q) => q.vhost },
-      { title: "Type", sort: "type", cell: (q) => q.type },
-      { title: "Features", cell: (q) => h("span", { class: "badges" }, features(q)) },
+      VHOST,
+      text("Type", "type"),
+      { title: "Features", cell: (q) => badgeList(features(q)) },
       { title: "Ready", phone: true, sort: "messages_ready", num: true, cell: (q) => (q.type === "stream" ? h("span", { class: "quiet nowrap" }, `${num(q.messages)} stored`) : num(q.messages_ready)) },
-      { title: "Unacked", sort: "messages_unacknowledged", num: true, cell: (q) => num(q.messages_unacknowledged) },
-      { title: "Delayed", sort: "messages_delayed", num: true, cell: (q) => num(q.messages_delayed) },
-      { title: "Total", extra: true, sort: "messages", num: true, cell: (q) => num(q.messages) },
-      { title: "Size", hint: "Stored bytes in all states", sort: "stored_bytes", num: true, cell: (q) => bytes(q.stored_bytes) },
+      count("Unacked", "messages_unacknowledged"),
+      count("Delayed", "messages_delayed"),
+      count("Total", "messages", { extra: true }),
+      size("Size", "stored_bytes", { hint: "Stored bytes in all states" }),
       { title: "Oldest", hint: "Age of the oldest ready message", sort: "oldest_message_age", num: true, cell: (q) => (q.oldest_message_age > 0 ? duration(q.oldest_message_age) : "–") },
-      { title: "Consumers", phone: true, sort: "consumers", num: true, cell: (q) => num(q.consumers) },
-      { title: "In", hint: "Published", sort: "message_stats.publish_details.rate", num: true, cell: (q) => r(q, "publish") },
-      { title: "Out", hint: "Deliveries, including basic.get", sort: "message_stats.deliver_get_details.rate", num: true, cell: (q) => r(q, "deliver_get") },
-      { title: "Ack", extra: true, hint: "Acknowledged", sort: "message_stats.ack_details.rate", num: true, cell: (q) => r(q, "ack") },
+      count("Consumers", "consumers", PHONE),
+      perSecond("In", "message_stats.publish_details.rate", { hint: "Published" }),
+      perSecond("Out", "message_stats.deliver_get_details.rate", { hint: "Deliveries, including basic.get" }),
+      perSecond("Ack", "message_stats.ack_details.rate", { extra: true, hint: "Acknowledged" }),
     ],
   });
 }
@@ -98,7 +100,7 @@ const connectionLink = (name) => h("a", { href: link("connections", name), class
 
 const PROGRESS = [
   { title: "Offset", num: true, cell: (c) => num(c.consumed ? c.offset : null) },
-  { title: "Lag", num: true, cell: (c) => num(c.offset_lag) },
+  count("Lag", "offset_lag"),
   { title: "Credit", num: true, cell: (c) => c.credit_unit && plural(c.credits, c.credit_unit) },
 ];
 
@@ -108,7 +110,7 @@ const streamConsumers = (ofChannel) => [
   ...PROGRESS,
   { title: "State", cell: (c) => c.activity_status.replace("_", " ") },
   ofChannel ? { title: "Stream", cell: (c) => queueLink(c.queue) } : { title: "Connection", cell: (c) => connectionLink(c.channel_details.connection_name) },
-  { title: "User", cell: (c) => c.channel_details.user },
+  text("User", "channel_details.user"),
 ];
 
 // consumerTable lists consumers, the largest lag first; of a channel with their queues.
@@ -117,7 +119,7 @@ export const consumerTable = (list, ofChannel) => table("Consumers", list.every(
   ofChannel
     ? { title: "Queue", cell: (c) => queueLink(c.queue) }
     : { title: "Channel", cell: (c) => anchor(c.channel_details.name, "channels", c.channel_details.name) },
-  { title: "User", cell: (c) => c.channel_details.user },
+  text("User", "channel_details.user"),
   { title: "Acks", cell: (c) => (c.ack_required ? "manual" : "automatic") },
   { title: "Prefetch", num: true, cell: (c) => (c.prefetch_count ? num(c.prefetch_count) : "unlimited") },
   { title: "State", cell: (c) => (c.exclusive ? "exclusive" : c.activity_status.replace("_", " ")) },
@@ -133,12 +135,11 @@ async function streamClients(q, signal) {
   ]);
   const skippedAfter = (offset) => (q.skipped_offsets ?? [])
     .reduce((sum, [first, last]) => sum + Math.max(Math.min(last, q.committed_offset) - Math.max(first - 1, offset), 0), 0);
-  const counter = (title, kind) => ({ title, num: true, class: kind, cell: (p) => num(p[title.toLowerCase()]) });
   return [groups, settings, card("Publishers", table("Publishers", [
     { title: "Name", cell: (p) => p.reference || `unnamed (${p.publisher_id})` },
-    counter("Published"), counter("Confirmed", "optional"), counter("Errored"),
+    count("Published", "published"), count("Confirmed", "confirmed", OPTIONAL), count("Errored", "errored"),
     { title: "Connection", cell: (p) => connectionLink(p.connection_details.name) },
-    { title: "User", cell: (p) => p.connection_details.user },
+    text("User", "connection_details.user"),
   ], publishers, "No stream protocol publishers are visible.")), card("Stored offsets", table("Stored offsets", [
     { title: "Name", cell: ([n]) => n },
     { title: "Offset", num: true, cell: ([, o]) => num(o) },
@@ -148,7 +149,7 @@ async function streamClients(q, signal) {
 
 function queue(ctx, vhost, name) {
   const where = `/queues${path(vhost, name)}`;
-  const badges = h("span", { class: "badges" });
+  const badges = badgeList();
   const tiles = h("div", { class: "tiles" });
   const lengths = new Chart("Messages");
   const flow = new Chart("Rates");
@@ -206,56 +207,41 @@ function queue(ctx, vhost, name) {
     if (q.group_by) fill(groups, h("h2", {}, "Blocked groups"), await blockedGroups(where, signal));
     groups.hidden = !q.group_by;
   };
-  groups.hidden = true;
 
   const purge = () => previewDialog({
     title: "Purge queue", verb: "Purge", erases: true,
     text: `All messages in ${name} except unacknowledged ones will be deleted, whatever the search.`,
     request: () => ({ method: "DELETE", where: `${where}/contents` }),
-    done: () => {
-      ctx.refresh();
-      return "Purged.";
-    },
+    done: () => "Purged.",
   });
-  const purgeButton = h("button", { type: "button", hidden: true, onclick: purge }, "Purge");
+  const purgeButton = button("Purge", purge);
   const retry = () => ask("Retry now", `All messages in ${name} that wait for a retry become ready at once. Another failure counts toward the delivery limit.`, "Retry now", async () => {
     const { released } = await post(`${where}/retries/release`);
-    ctx.refresh();
     return `${plural(released, "message")} released.`;
   });
-  const retryButton = h("button", { type: "button", hidden: true, onclick: retry }, "Retry now");
+  const retryButton = button("Retry now", retry);
   const setState = async (action, result) => {
     await put(`${where}/${action}`);
-    ctx.refresh();
     return result;
   };
   const pause = () => ask("Pause queue", `The consumers of ${name} will get no messages until you resume it. It still accepts messages, and its TTL and length limits still apply.`, "Pause", () => setState("pause", "Paused."));
   const resume = () => setState("resume", "Resumed.").then(toast, (e) => toast(e.message));
-  const pauseButton = h("button", { type: "button", hidden: true, onclick: pause }, "Pause");
-  const resumeButton = h("button", { type: "button", class: "primary", hidden: true, onclick: resume }, "Resume");
-  const remove = () => previewDialog({
-    title: "Delete queue", verb: "Delete", erases: true, typed: name.length < 60 ? name : undefined,
-    text: `The queue ${name}, its messages and its bindings will be deleted.`,
-    request: () => ({ method: "DELETE", where }),
-    done: () => {
-      ctx.leave(link("queues"));
-      return `Queue ${name} deleted.`;
-    },
-  });
+  const pauseButton = button("Pause", pause);
+  const resumeButton = button("Resume", resume, "primary");
+  const actions = [retryButton, pauseButton, resumeButton, purgeButton];
+  for (const el of [...actions, groups]) el.hidden = true; // until the queue's type and state are known
 
-  return {
-    title: name, every: 3000, refresh, missing: `There is no queue ${name} in the vhost ${vhost}.`, back: ["queues", "All queues"],
+  return objectPage(ctx, {
+    kind: "queue", name, vhost, badges, refresh, actions,
+    removal: { where, erases: true, text: `The queue ${name}, its messages and its bindings will be deleted.` },
     content: [
-      heading(
-        h("div", {}, h("p", { class: "crumbs" }, anchor("Queues", "queues"), " in vhost ", vhost), h("h1", {}, name), badges),
-        h("div", { class: "buttons" }, retryButton, pauseButton, resumeButton, purgeButton, button("Delete", remove, "danger"))),
       findingsFor(ctx, "queue", name, vhost), tiles,
       tabs(ctx, [
-        { id: "state", title: "State", content: [clients, groups, range, h("div", { class: "grid two" }, lengths.el, flow.el), h("div", { class: "grid two" }, card("Details", details), card("Policies", policies)), consumers] },
-        { id: "bindings", title: "Bindings", content: [bindings.content, card("Bind to an exchange", binder(ctx, vhost, { to: { kind: "q", name } }))] },
+        { id: "state", title: "State", content: [clients, groups, range, twoColumns(lengths.el, flow.el), twoColumns(card("Details", details), card("Policies", policies)), consumers] },
+        { id: "bindings", title: "Bindings", content: [bindings.content, card("Bind to an exchange", binder(vhost, { to: { kind: "q", name } }))] },
         { id: "publish", title: "Publish", content: card("Publish a message to this queue", publisher(ctx, vhost, "", name)) },
         { id: "messages", title: "Messages", load: async () => messagesOf(ctx, vhost, name, await isStream) },
       ]),
     ],
-  };
+  });
 }

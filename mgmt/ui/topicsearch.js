@@ -1,6 +1,6 @@
 // The search through all partitions of a topic.
 import { get, path } from "./api.js";
-import { button, fill, h, num, plural } from "./dom.js";
+import { button, buttonRow, fill, h, note, num, plural } from "./dom.js";
 import { form, without } from "./form.js";
 import { KEY_FIELD, START_FIELD, fetchFull, startOf } from "./messages.js";
 import { SHOWN, messageRow, messageTable } from "./messagetable.js";
@@ -12,7 +12,7 @@ const PER_REQUEST = 10; // so that one partition does not fill the page
 
 /** @param {string} vhost @param {() => string[]} streams Returns the topic's current partitions. */
 export function topicSearch(vhost, streams) {
-  const out = h("div", { class: "messages" }), more = h("div", { class: "buttons" });
+  const out = h("div", { class: "messages" }), more = buttonRow();
   const status = h("p", { class: "quiet", "aria-live": "polite" }), problems = h("div", { role: "status" });
   /** @type {Search} */
   let current;
@@ -53,7 +53,7 @@ export function topicSearch(vhost, streams) {
     proceed(current); // the form stays usable meanwhile
   };
   return [
-    h("p", { class: "note" }, "The search takes the partitions in turn. Only the messages of one partition are in order."),
+    note("The search takes the partitions in turn. Only the messages of one partition are in order."),
     form([
       START_FIELD, KEY_FIELD, { name: "body", label: "Body contains" }, { name: "header", label: "Header", hint: "name, or name=value" },
       { name: "use_regex", label: "Regular expressions", type: "checkbox" },

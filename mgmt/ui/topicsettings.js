@@ -1,6 +1,6 @@
 // The settings in effect for a stream or super stream, under Kafka's names.
 import { get } from "./api.js";
-import { bytes, card, duration, facts, firstNames, h, plural } from "./dom.js";
+import { bytes, card, duration, facts, firstNames, h, note, plural } from "./dom.js";
 
 const SPECIAL = { "-1": "unlimited", "9223372036854775807": "unlimited", "-2": "same as retention" };
 
@@ -11,18 +11,21 @@ function readable(name, value) {
   return name.endsWith(".ms") && value >= 1000 ? `${value} (${duration(Number(value))})` : value;
 }
 
+/** @param {string[][]} pairs */
+export const settingFacts = (pairs) => facts(pairs.map(([name, value]) => [name, readable(name, value)]));
+
 /** @param {string} where The path of the stream or super stream. @param {AbortSignal} signal */
 export async function topicSettings(where, signal) {
   try {
     const { partitions, variants } = await get(`${where}/topic-settings`, {}, signal);
     return card("Topic settings",
-      h("p", { class: "note" }, partitions > 0 && `Kafka clients see ${plural(partitions, "partition")}. `,
+      note(partitions > 0 && `Kafka clients see ${plural(partitions, "partition")}. `,
         "These values are in effect, including policies and defaults.", variants.length > 1 && " They differ between the partitions."),
       variants.map(({ streams, settings }) => h("div", { class: "settings" },
         variants.length > 1 && h("h3", {}, firstNames(streams)),
-        facts(Object.entries(settings).map(([name, value]) => [name, readable(name, value)])))));
+        settingFacts(Object.entries(settings)))));
   } catch (e) {
     if (!e.status) throw e;
-    return card("Topic settings", h("p", { class: "note" }, `The settings are not available: ${e.message}`));
+    return card("Topic settings", note(`The settings are not available: ${e.message}`));
   }
 }

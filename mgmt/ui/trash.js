@@ -1,6 +1,7 @@
 // The Trash page: removed messages and deleted objects.
 import { get, path } from "./api.js";
-import { anchor, badge, button, bytes, card, date, duration, fill, h, heading, num, plural, table } from "./dom.js";
+import { OPTIONAL, actionColumn, size, text } from "./columns.js";
+import { anchor, badge, button, buttonRow, card, date, duration, fill, h, heading, num, plural, table } from "./dom.js";
 import { dialog, form, without } from "./form.js";
 import { fetchFull } from "./messages.js";
 import { SHOWN, messageRow, messageTable } from "./messagetable.js";
@@ -31,7 +32,7 @@ function restoreDialog(step) {
 /** @param {Step} step */
 function browseDialog({ vhost, ...selection }) {
   const where = `/trash${path(vhost, "messages")}`;
-  const rows = messageTable(), status = h("p", { class: "quiet", "aria-live": "polite" }), more = h("div", { class: "buttons" });
+  const rows = messageTable(), status = h("p", { class: "quiet", "aria-live": "polite" }), more = buttonRow();
   const load = async (cursor) => {
     const query = { ...selection, cursor, count: 20, truncate: SHOWN };
     fill(more);
@@ -49,22 +50,19 @@ function browseDialog({ vhost, ...selection }) {
   load();
 }
 
-/** @param {any} ctx @param {Step} step */
-function emptyDialog(ctx, step) {
+/** @param {Step} step */
+function emptyDialog(step) {
   previewDialog({
     title: "Remove from the trash", verb: "Remove permanently",
     request: () => trashRequest("empty", step),
-    done: ({ messages }) => {
-      ctx.refresh();
-      return `${plural(messages, "message")} removed permanently.`;
-    },
+    done: ({ messages }) => `${plural(messages, "message")} removed permanently.`,
   });
 }
 
-/** @param {any} ctx @param {Step} step @param {boolean} browsable */
-const actions = (ctx, step, browsable) => h("div", { class: "buttons" },
+/** @param {Step} step @param {boolean} browsable */
+const actions = (step, browsable) => buttonRow(
   browsable && button("Browse", () => browseDialog(step), "small"),
-  button("Restore…", () => restoreDialog(step), "small"), button("Remove…", () => emptyDialog(ctx, step), "small danger"));
+  button("Restore…", () => restoreDialog(step), "small"), button("Remove…", () => emptyDialog(step), "small danger"));
 
 const sourceCell = (e) => [
   e.source_deleted || e.vhost_deleted ? e.name : anchor(e.name, e.type === "exchange" ? "exchanges" : "queues", e.vhost, e.name),
@@ -89,32 +87,32 @@ export function trash(ctx) {
   };
   const refresh = async (signal) => {
     const filter = without(Object.fromEntries(fields.map(({ name, type }) => {
-      const text = ctx.query.get(name) ?? "";
-      return [name, (type === "datetime-local" && new Date(text).toJSON()) || text];
+      const value = ctx.query.get(name) ?? "";
+      return [name, (type === "datetime-local" && new Date(value).toJSON()) || value];
     })));
-    const { enabled, keep, entries, entries_omitted: omitted } = await get(ctx.vhost ? path("trash", ctx.vhost) : "/trash", filter, signal);
+    const { enabled, keep, entries, entries_omitted: omitted } = await get(`/trash${ctx.scope}`, filter, signal);
     const stepOf = (e) => ({ vhost: e.vhost, id: e.id, ...filter, source: e.name, held: e.type === "exchange" });
     const actionsOf = (e) => {
-      if (e.type === "vhost") return actions(ctx, { vhost: e.vhost, id: e.id }, false);
-      return e.vhost_deleted ? "Restore its vhost first." : actions(ctx, stepOf(e), e.type !== "topic" && e.messages > 0);
+      if (e.type === "vhost") return actions({ vhost: e.vhost, id: e.id }, false);
+      return e.vhost_deleted ? "Restore its vhost first." : actions(stepOf(e), e.type !== "topic" && e.messages > 0);
     };
     fill(note, enabled ? `Stored messages that left a durable queue unprocessed, and deleted queues, streams and vhosts, are kept for up to ${keepTime(keep)}.`
       : "The trash is off. It needs a data directory and the broker's setting --trash-keep.");
     fill(list, table("Entries", [
       { title: "ID", class: "optional", cell: (e) => String(e.id) },
       { title: "Source", class: "source", cell: sourceCell },
-      { title: "Vhost", class: "optional", cell: (e) => e.vhost },
+      text("Vhost", "vhost", OPTIONAL),
       { title: "Reason", cell: (e) => [e.reason, e.by && ` by ${e.by}`, e.no_destination && [" ", badge("no destination", "No queue accepted the dead letters", "warn")]] },
       { title: "Messages", num: true, cell: (e) => [num(e.messages), e.messages_evicted > 0 && [" ", badge(`${num(e.messages_evicted)} evicted`, "The trash was full", "warn")]] },
-      { title: "Size", num: true, class: "optional", cell: (e) => bytes(e.message_bytes) },
+      size("Size", "message_bytes", OPTIONAL),
       { title: "Removed", class: "optional", cell: (e) => date(e.first_removed_at) },
       { title: "Kept for", num: true, class: "optional", cell: (e) => duration(e.kept_until - Date.now()) },
-      { title: "Actions", class: "act", cell: actionsOf },
+      actionColumn(actionsOf),
     ], entries, "No entries."));
     const oneSource = filter.source && entries.length > 1 && entries.every((e) => e.vhost === entries[0].vhost && !e.vhost_deleted);
     foot.hidden = !oneSource && omitted === 0;
     fill(foot, omitted > 0 && h("span", {}, `${plural(omitted, "older entry is", "older entries are")} not shown.`),
-      oneSource && [h("span", {}, "All matching entries:"), actions(ctx, { vhost: entries[0].vhost, ...filter }, true)]);
+      oneSource && [h("span", {}, "All matching entries:"), actions({ vhost: entries[0].vhost, ...filter }, true)]);
   };
   return {
     title: "Trash", vhosts: true, every: 5000, refresh,

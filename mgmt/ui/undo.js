@@ -1,6 +1,6 @@
 // Restoring from the trash, and the offer to undo an action. See mgmt/api/trash.go.
 import { path, post } from "./api.js";
-import { anchor, button, duration, fill, h, num, plural, toast } from "./dom.js";
+import { anchor, button, buttonRow, duration, fill, h, num, plural, toast } from "./dom.js";
 
 /** @typedef {Record<string, any>} Step It has a vhost, and a source unless it stands for that vhost. */
 /** @typedef {{ possible: boolean, limits: string[], keep: number, steps?: Step[], steps_omitted?: number }} Undo */
@@ -70,6 +70,7 @@ export function offerUndo(text, undos) {
   // An earlier offer would seem to belong to this removal. Removing one that is running would stop it.
   if (undos.length > 0) document.querySelector(".toast.undo:not(:has(:disabled))")?.remove();
   if (!undos.some((u) => u.possible)) return toast(text);
+  dispatchEvent(new Event("changed"));
   const partial = undos.some((u) => u.steps_omitted > 0) ? ["Further queues are listed in the trash."] : [];
   const status = h("p", {}, [text, ...new Set(undos.flatMap((u) => u.limits)), ...partial].join(" "));
   const undo = button("Undo", async () => {
@@ -84,7 +85,7 @@ export function offerUndo(text, undos) {
     }
   }, "small");
   const el = h("div", { class: "toast undo" }, status,
-    h("div", { class: "buttons" }, undo, button("Dismiss", () => el.remove(), "small"), anchor("Open the trash", "trash")));
+    buttonRow(undo, button("Dismiss", () => el.remove(), "small"), anchor("Open the trash", "trash")));
   const timer = setTimeout(() => el.remove(), OFFERED);
   document.getElementById("toasts").append(el);
 }

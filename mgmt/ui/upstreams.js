@@ -1,6 +1,7 @@
 // Federation upstreams. Their passwords never become part of the page.
 import { call, path } from "./api.js";
-import { h } from "./dom.js";
+import { VHOST, text } from "./columns.js";
+import { buttonRow, rowButton } from "./dom.js";
 import { formDialog } from "./form.js";
 import { pagedList } from "./list.js";
 import { previewDialog } from "./preview.js";
@@ -37,8 +38,8 @@ export const newUpstream = (ctx) => createButton(ctx, "Upstream", UPSTREAM, [
   { name: "uri", label: "URI", required: true, wide: true, placeholder: "amqp://user:pass@host" }, OTHER_KEYS,
 ], (v) => v);
 
-/** @param {import("./shovels.js").Context} ctx @param {Record<string, any>} upstream */
-function edit(ctx, { vhost, name, value: { uri, ...keys } }) {
+/** @param {Record<string, any>} upstream */
+function edit({ vhost, name, value: { uri, ...keys } }) {
   const stored = [uri].flat();
   formDialog(`Edit ${name}`, [
     { name: "uris", label: "URI", type: "text", required: true, wide: true, value: stored.map(masked).join("\n"), hint: `One URI per line. Leave ${MASK} to keep a password.` },
@@ -48,7 +49,6 @@ function edit(ctx, { vhost, name, value: { uri, ...keys } }) {
     const value = { ...more, uri: list.length > 1 || Array.isArray(uri) ? list : list[0] };
     await call("PUT", path("parameters", UPSTREAM, vhost, name), { body: { value }, headers: { "If-Match": "*" } })
       .catch((e) => Promise.reject(e.status === 412 ? new Error(`Upstream ${name} has been deleted.`) : e));
-    ctx.refresh();
     return "Upstream saved.";
   });
 }
@@ -57,25 +57,22 @@ function edit(ctx, { vhost, name, value: { uri, ...keys } }) {
  * @param {import("./shovels.js").Context} ctx */
 export const upstreamList = (ctx) => pagedList({ ...ctx, query: new URLSearchParams("size=25"), remember() {} }, {
   title: "Upstream list", what: "upstreams", sort: "name", empty: "No upstreams.",
-  where: () => `/parameters/${UPSTREAM}${ctx.vhost && path(ctx.vhost)}`, query: { paginate: true },
+  where: () => `/parameters/${UPSTREAM}${ctx.scope}`, query: { paginate: true },
   columns: [
-    { title: "Name", sort: "name", class: "name", cell: (u) => u.name },
-    { title: "Vhost", sort: "vhost", cell: (u) => u.vhost },
+    text("Name", "name", { class: "name" }),
+    VHOST,
     { title: "URI", class: "source", optional: true, cell: (u) => [u.value.uri].flat().map(address).join(", ") },
-    { title: "Actions", class: "act", cell: (u) => h("div", { class: "buttons" },
-      h("button", { type: "button", class: "small", "aria-label": `Edit ${u.name}`, onclick: () => edit(ctx, u) }, "Edit"),
-      h("button", { type: "button", class: "small", "aria-label": `Delete ${u.name}`, onclick: () => remove(ctx, u) }, "Delete")) },
+    { title: "Actions", class: "act", cell: (u) => buttonRow(
+      rowButton("Edit", u.name, () => edit(u)),
+      rowButton("Delete", u.name, () => remove(u))) },
   ],
 });
 
-/** @param {import("./shovels.js").Context} ctx @param {Record<string, any>} upstream */
-function remove(ctx, { vhost, name }) {
+/** @param {Record<string, any>} upstream */
+function remove({ vhost, name }) {
   previewDialog({
     title: `Delete ${name}`, verb: "Delete", text: "Its links stop.",
     request: () => ({ method: "DELETE", where: path("parameters", UPSTREAM, vhost, name) }),
-    done() {
-      ctx.refresh();
-      return "Done.";
-    },
+    done: () => "Done.",
   });
 }

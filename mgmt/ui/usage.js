@@ -1,6 +1,7 @@
 // The Usage page: the resources and limits of vhosts and users.
 import { get, path } from "./api.js";
-import { anchor, badge, bytes, card, duration, fill, h, heading, num, plural, table, tile } from "./dom.js";
+import { OPTIONAL, count, size, text } from "./columns.js";
+import { anchor, badge, badgeList, bytes, card, duration, fill, h, heading, note, num, plural, table, tile } from "./dom.js";
 import { amount, limitForm } from "./limits.js";
 
 const TOP = 100; // rows
@@ -14,12 +15,10 @@ const DISK = [
   ["total_bytes", "Total", ""],
 ];
 
-const count = (title, field, kind = "optional") => ({ title, num: true, class: kind, cell: (row) => num(row[field]) });
-const size = (title, field, kind = "optional") => ({ title, num: true, class: kind, cell: (row) => bytes(row[field]) });
-const omitted = (n, noun) => n > 0 && h("p", { class: "note" }, `${plural(n, `other ${noun} is`, `other ${noun}s are`)} not shown. firemq ctl usage lists all.`);
+const omitted = (n, noun) => n > 0 && note(`${plural(n, `other ${noun} is`, `other ${noun}s are`)} not shown. firemq ctl usage lists all.`);
 const reached = {
   title: "At limit",
-  cell: (owner) => h("span", { class: "badges" }, owner.limits.filter((l) => l.reached).map((l) => badge(l.name, amount(l.name, l.max), "warn"))),
+  cell: (owner) => badgeList(owner.limits.filter((l) => l.reached).map((l) => badge(l.name, amount(l.name, l.max), "warn"))),
 };
 
 export const usage = (ctx) => (ctx.rest[0] ? ofVHost(ctx, ctx.rest[0]) : ofBroker());
@@ -31,10 +30,10 @@ function ofBroker() {
     fill(body,
       card("Vhosts", table("Vhosts", [
         { title: "Vhost", class: "name", cell: (v) => anchor(v.name, "usage", v.name) },
-        size("Stored", "stored_bytes", ""),
+        size("Stored", "stored_bytes"),
         { title: "Max bytes", num: true, class: "optional", cell: (v) => bytes(v.limits.find((l) => l.name === "max-bytes")?.max) },
-        size("Disk", "disk_bytes"), size("Trash", "trash_bytes"), size("Memory", "memory_bytes"),
-        count("Queues", "queues"), count("Exchanges", "exchanges"), count("Bindings", "bindings"), count("Connections", "connections"), reached,
+        size("Disk", "disk_bytes", OPTIONAL), size("Trash", "trash_bytes", OPTIONAL), size("Memory", "memory_bytes", OPTIONAL),
+        count("Queues", "queues", OPTIONAL), count("Exchanges", "exchanges", OPTIONAL), count("Bindings", "bindings", OPTIONAL), count("Connections", "connections", OPTIONAL), reached,
       ], u.vhosts, "You have no access to a vhost."), omitted(u.vhosts_omitted, "vhost")),
       u.disk && card("Data directory", table("Data directory", [
         { title: "Part", cell: ([, title]) => title },
@@ -42,9 +41,9 @@ function ofBroker() {
         { title: "Description", class: "optional", cell: ([, , text]) => text },
       ], DISK)),
       card("Users", table("Users", [
-        { title: "User", class: "name", cell: (user) => user.name },
-        count("Connections", "connections", ""), count("Channels", "channels"),
-        count("Published", "published"), size("Published bytes", "published_bytes"), count("Delivered", "delivered"), reached,
+        text("User", "name", { class: "name" }),
+        count("Connections", "connections"), count("Channels", "channels", OPTIONAL),
+        count("Published", "published", OPTIONAL), size("Published bytes", "published_bytes", OPTIONAL), count("Delivered", "delivered", OPTIONAL), reached,
       ], u.users, "No connections or traffic since the broker's start."), omitted(u.users_omitted, "user")));
   };
   return { title: "Usage", every: EVERY, refresh, content: [heading(h("h1", {}, "Usage")), body] };
@@ -62,7 +61,7 @@ function objectName(vhost, o) {
 }
 
 const LIMIT_COLUMNS = [
-  { title: "Name", cell: (l) => l.name },
+  text("Name", "name"),
   { title: "Used", num: true, cell: (l) => (l.used === undefined ? "–" : amount(l.name, l.used)) },
   { title: "Max", num: true, cell: (l) => amount(l.name, l.max) },
   { title: "State", cell: (l) => [
@@ -85,19 +84,19 @@ function ofVHost(ctx, name) {
     fill(objects, table("Largest objects", [
       { title: "Name", class: "name", cell: (o) => objectName(name, o) },
       { title: "Type", class: "optional", cell: (o) => o.type?.replace("_", " ") },
-      count("Messages", "messages"), size("Stored", "stored_bytes", ""), size("Disk", "disk_bytes"), size("Memory", "memory_bytes"),
+      count("Messages", "messages", OPTIONAL), size("Stored", "stored_bytes"), size("Disk", "disk_bytes", OPTIONAL), size("Memory", "memory_bytes", OPTIONAL),
       { title: "States", class: "optional", cell: states },
     ], [...v.objects, ...rest], "This vhost stores no messages."));
     fill(users, table("Connections by user", [
-      { title: "User", class: "name", cell: (user) => user.name },
-      count("Connections", "connections", ""), count("Channels", "channels"), count("Consumers", "consumers"), count("Exclusive queues", "exclusive_queues"),
+      text("User", "name", { class: "name" }),
+      count("Connections", "connections"), count("Channels", "channels", OPTIONAL), count("Consumers", "consumers", OPTIONAL), count("Exclusive queues", "exclusive_queues", OPTIONAL),
     ], v.users, ctx.user.monitors ? "No connections." : "You have no connections to this vhost."));
   };
   const title = `Usage of vhost ${name}`;
   return {
     title, every: EVERY, refresh, missing: `There is no vhost ${name}.`, back: ["usage", "All vhosts"],
     content: [
-      heading(h("h1", {}, title)), tiles, card("Limits", limits, ctx.user.admin && limitForm(ctx, "vhost", name)),
+      heading(h("h1", {}, title)), tiles, card("Limits", limits, ctx.user.admin && limitForm("vhost", name)),
       card("Largest objects", objects), card("Connections by user", users),
     ],
   };

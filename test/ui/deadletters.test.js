@@ -96,3 +96,20 @@ test("an edited record keeps its key, its line ends and the part that the page d
   const { messages } = (await api("GET", "/queues/%2F/log/messages")).value;
   assert.deepEqual(messages.map((m) => [m.record_key, m.payload]), [["eu", `old${rest}`], ["eu", `new${rest}`]]);
 });
+
+test("a copy can keep the original exchange and routing key", async (t) => {
+  for (const name of ["invoices", "billing"]) {
+    await api("PUT", `/queues/%2F/${name}`, { durable: true });
+    await api("POST", `/bindings/%2F/e/amq.topic/q/${name}`, { routing_key: "order.*" });
+  }
+  await publish("order.created", "old", {}, "amq.topic");
+  const page = await open(t, { hash: "#/queues/%2F/invoices?tab=messages" });
+  await button(page, "Edit a copy…").click();
+  await replace(page, "Payload", "old", "new");
+  await page.getByLabel("Keep the original routing").check();
+  await button(page, "Publish copy").click();
+  await toast(page, 'published to the queue "invoices"');
+  const { messages } = (await api("GET", "/queues/%2F/invoices/messages")).value;
+  assert.deepEqual(messages.map((m) => [m.exchange, m.routing_key, m.payload]), [["amq.topic", "order.created", "old"], ["amq.topic", "order.created", "new"]]);
+  assert.equal((await queue("billing")).messages, 1);
+});

@@ -109,3 +109,52 @@ test("a deleted queue and a deleted vhost come back", async (t) => {
   await toast(page, "The vhost shop is back.");
   assert.equal((await queue("carts", "shop")).messages, 3);
 });
+
+test("matching queues are purged and deleted with one preview and one undo", async (t) => {
+  const names = ["tmp.<b>a", "tmp.b", "tmp.empty", "tmpXkept"];
+  for (const name of names) {
+    await api("PUT", `/queues/%2F/${encodeURIComponent(name)}`, { durable: true });
+    if (name === "tmp.empty") continue;
+    await api("POST", "/exchanges/%2F/amq.default/publish", { routing_key: name, payload: "x", payload_encoding: "string", properties: { delivery_mode: 2 } });
+  }
+  const lengths = () => Promise.all(names.map(async (name) => (await queue(name)).messages));
+  const page = await open(t, { hash: "#/queues?name=tmp." });
+  const dialog = page.getByRole("dialog");
+  const confirm = async (verb) => {
+    await dialog.getByLabel("to confirm").fill(verb.toLowerCase());
+    await dialog.getByRole("button", { name: verb, exact: true }).click();
+    await dialog.waitFor({ state: "detached" });
+  };
+  const undo = async () => {
+    await button(page, "Undo").click();
+    await page.locator(".toast.undo").waitFor({ state: "detached" });
+    assert.deepEqual(await lengths(), [1, 1, 0, 1]);
+  };
+
+  await button(page, "Purge matching…").click();
+  assert.equal(await dialog.getByLabel("Pattern").inputValue(), "tmp\\.");
+  await dialog.getByText("2 messages will be lost.").waitFor();
+  await confirm("Purge");
+  assert.deepEqual(await lengths(), [0, 0, 0, 1]);
+  await undo();
+
+  await button(page, "Delete matching…").click();
+  await dialog.getByLabel("Pattern").fill("^absent$");
+  await button(page, "Preview").click();
+  await dialog.getByText("0 queues will be deleted.").waitFor();
+  assert.ok(await button(page, "Delete").isDisabled());
+  await dialog.getByLabel("Pattern").fill("^tmp\\.");
+  await dialog.getByLabel("Skip queues with messages").check();
+  await button(page, "Preview").click();
+  await dialog.getByText("1 queue will be deleted.").waitFor();
+  await dialog.getByText("2 skipped").waitFor();
+  await dialog.getByLabel("Skip queues with messages").uncheck();
+  await button(page, "Preview").click();
+  await dialog.getByText("3 queues will be deleted.").waitFor();
+  await checkPage(page, "bulk-delete");
+  await confirm("Delete");
+  await toast(page, "3 queues deleted.");
+  assert.deepEqual(await lengths(), [undefined, undefined, undefined, 1]);
+  await undo();
+  await checkPage(page, "bulk-restored");
+});
