@@ -133,7 +133,7 @@ func (l *Log) dropExpired(now int64, committed uint64) (files []segment, gone bo
 
 // WouldExpire returns the number of messages that the next sweeps would remove with another Config. It
 // does no I/O, so it also counts segments that a reader or a recent transaction marker keeps a little
-// longer.
+// longer. The same goes for recordGrace.
 func (l *Log) WouldExpire(c Config) uint64 {
 	now := l.set.o.Now()
 	l.mu.Lock()
@@ -144,10 +144,10 @@ func (l *Log) WouldExpire(c Config) uint64 {
 	after := l.committed
 	byAge, byRetention := l.agedSegments(now, c.MaxAge), l.agedSegments(now, c.Retention)
 	for i := range l.retained() {
-		end, _, _ := l.segmentEnd(i)
+		end, _, expiry := l.segmentEnd(i)
 		// A record time that is not loaded yet is taken to be the time of storage.
 		unloaded := i < byRetention && l.segments[i+1].recordsAfter == 0
-		expired := c.Retention > 0 && end <= after.stable() && (unloaded || l.recordsExpired(i, now, byRetention))
+		expired := c.Retention > 0 && end <= after.stable() && (unloaded || now > expiry || l.recordsExpired(i, now, byRetention))
 		if !expired && !l.isExpired(i, i < byAge) {
 			break
 		}

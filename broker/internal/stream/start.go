@@ -63,7 +63,12 @@ func (l *Log) segmentEnd(i int) (offset uint64, stored, expiry int64) {
 	}
 	// The record time never falls, so without this bound one wrong timestamp would keep all later segments.
 	created = min(created, addTime(stored, l.config.RecordLead))
-	return offset, stored, max(addTime(created, limit), stored+min(limit, recordGrace))
+	return offset, stored, addTime(created, limit)
+}
+
+// withGrace returns when the messages of a segment are removed, for the times of segmentEnd.
+func (l *Log) withGrace(stored, expiry int64) int64 {
+	return max(expiry, stored+min(l.config.Retention, recordGrace))
 }
 
 func addTime(at, ms int64) int64 { return at + min(ms, math.MaxInt64-max(at, 0)) }
@@ -88,7 +93,7 @@ func (l *Log) applyRetention(now int64, held uint64) {
 // recordsExpired applies Config.Retention to segment i without regard to transactions.
 func (l *Log) recordsExpired(i int, now int64, aged int) bool {
 	_, stored, expiry := l.segmentEnd(i)
-	return now > expiry || stored > now && i < aged // the clock was ahead; see agedSegments
+	return now > l.withGrace(stored, expiry) || stored > now && i < aged // the clock was ahead; see agedSegments
 }
 
 // rollAt returns the time from which the newest segment must be closed, although it is not full.
@@ -148,7 +153,7 @@ func (l *Log) ageDeadline() int64 {
 		live := l.liveSegment()
 		_, stored, expiry := l.segmentEnd(live)
 		marked := l.segments[live].marker.time
-		at = min(at, max(expiry, addTime(marked, l.config.Retention)))
+		at = min(at, max(l.withGrace(stored, expiry), addTime(marked, l.config.Retention)))
 		if max(stored, marked) > l.set.o.Now() {
 			at = min(at, l.agingDeadline(live, l.config.Retention))
 		}

@@ -104,6 +104,20 @@ func TestRetention(t *testing.T) {
 	}
 }
 
+// A migration stores records with old timestamps, and an operator sets the retention right after it.
+func TestPreviewCountsRecordsWithinTheGrace(t *testing.T) {
+	config := Config{SegmentBytes: 1, MaxBytes: -1, RecordLead: hour}
+	l := open(t, vfs.NewMem(), config)
+	for _, timestamp := range []int64{1, 2, today} {
+		l.produceAt(t, timestamp, today)
+	}
+	l.sweepUntilIdle(t, today)
+	config.Retention = hour
+	if n := l.WouldExpire(config); n != 2 {
+		t.Errorf("the preview counts %d records, want 2", n)
+	}
+}
+
 func TestSegmentAgeCountsFromTheFirstMessage(t *testing.T) {
 	l := open(t, vfs.NewMem(), Config{MaxBytes: -1, SegmentAge: hour})
 	for _, step := range []struct {
