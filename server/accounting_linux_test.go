@@ -69,6 +69,8 @@ func serveTest(dir string) error {
 			}
 			httpAddr = s.http.Addr().String()
 		}
+		// A save of the definitions that is still running would be measured too.
+		s.current.Load().saver.flush(context.Background())
 		var resident int64
 		memory := s.Broker().Memory()
 		for range 100 { // until nothing is paged out while it is read
