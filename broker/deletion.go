@@ -405,7 +405,7 @@ func (r *recovery) addDeleted(d catalog.Deleted) error {
 // installKept installs the kept queues, and leaves only the others in r.queues.
 func (r *recovery) installKept() {
 	t := &r.b.topo
-	for _, o := range r.b.trash.objects(func(*deleted.Object) bool { return true }) {
+	for _, o := range r.b.trash.objects("", func(*deleted.Object) bool { return true }) {
 		for _, q := range o.queues {
 			if q.role != roleState {
 				q.keepDeleted(o.Label(), o.At)

@@ -2,9 +2,7 @@ package broker
 
 import (
 	"cmp"
-	"maps"
 	"math"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -57,7 +55,7 @@ type Trash struct {
 	restoring sync.Mutex // held from a message's last check until it has left its bin
 
 	mu         sync.Mutex          // a leaf
-	queues     map[*Queue]struct{} // those with a bin; guarded by mu
+	queues     trash.Index[*Queue] // those with a bin; guarded by mu
 	nextExpiry int64               // Unix ms before which nothing expires; guarded by mu
 }
 
@@ -72,7 +70,7 @@ const (
 )
 
 func newTrash(b *Broker) *Trash {
-	tr := &Trash{opt: b.opt.Trash, b: b, numbering: browse.NewNumbering(), wake: make(chan struct{}, 1), queues: map[*Queue]struct{}{}}
+	tr := &Trash{opt: b.opt.Trash, b: b, numbering: browse.NewNumbering(), wake: make(chan struct{}, 1)}
 	tr.opt.Keep = cmp.Or(tr.opt.Keep, 24*time.Hour)
 	tr.opt.QueueBytes = cmp.Or(tr.opt.QueueBytes, 64<<20)
 	tr.bounds.Store(unboundedTrash())
@@ -117,17 +115,17 @@ func (tr *Trash) register(q *Queue, hasBin bool) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	if hasBin {
-		tr.queues[q] = struct{}{}
+		tr.queues.Add(q.object().Name, q)
 	} else {
-		delete(tr.queues, q)
+		tr.queues.Remove(q.object().Name, q)
 	}
 }
 
-// withBins returns the queues that have a bin.
-func (tr *Trash) withBins() []*Queue {
+// withBins returns the queues that have a bin. A name that is not "" limits them to that source.
+func (tr *Trash) withBins(name string) []*Queue {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	return slices.AppendSeq(make([]*Queue, 0, len(tr.queues)), maps.Keys(tr.queues))
+	return tr.queues.Named(name)
 }
 
 // added follows the addition of a deleted object. Any lock may be held.
@@ -234,7 +232,7 @@ func (tr *Trash) enforce() {
 	tr.nextExpiry = math.MaxInt64
 	tr.mu.Unlock()
 	var candidates []trash.Candidate
-	for _, q := range tr.withBins() {
+	for _, q := range tr.withBins("") {
 		q.mu.Lock()
 		q.trash.bin.Entries(func(e trash.Entry, u trash.Usage) {
 			id, endOfSecond := e.ID, e.Last+999

@@ -40,7 +40,7 @@ func (tr *Trash) list(c *Conn, f TrashFilter, sources []*Queue) (entries []Trash
 
 // sources returns the queues whose bins the filter can select, oldest first. c is nil for all vhosts.
 func (tr *Trash) sources(c *Conn, f *TrashFilter) []*Queue {
-	queues := slices.DeleteFunc(tr.withBins(), func(q *Queue) bool {
+	queues := slices.DeleteFunc(tr.withBins(f.Name), func(q *Queue) bool {
 		if c != nil && q.vhost != c.vhost.name || !f.MatchesSource(q.object()) {
 			return true
 		}

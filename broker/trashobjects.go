@@ -19,12 +19,13 @@ type keptObject struct {
 	queues []*Queue
 }
 
-// objects returns the matching objects, newest first. match runs under the topology lock.
-func (tr *Trash) objects(match func(*deleted.Object) bool) (list []keptObject) {
+// objects returns the matching objects with a name, or with any for "", newest first. match runs under
+// the topology lock.
+func (tr *Trash) objects(name string, match func(*deleted.Object) bool) (list []keptObject) {
 	t := &tr.b.topo
 	t.RLock()
 	defer t.RUnlock()
-	for _, o := range t.deleted.List(match) {
+	for _, o := range t.deleted.Named(name, match) {
 		list = append(list, keptObject{o, t.keptQueues(o.ID)})
 	}
 	return list
@@ -32,7 +33,7 @@ func (tr *Trash) objects(match func(*deleted.Object) bool) (list []keptObject) {
 
 // namedObjects returns the objects that have the filter's name, if any. c is nil for all vhosts.
 func (tr *Trash) namedObjects(c *Conn, f *TrashFilter) []keptObject {
-	return tr.objects(func(o *deleted.Object) bool { return f.MatchesSource(o.Source()) && (c == nil || c.sees(o)) })
+	return tr.objects(f.Name, func(o *deleted.Object) bool { return f.MatchesSource(o.Source()) && (c == nil || c.sees(o)) })
 }
 
 // sees requires the topology lock.
@@ -42,7 +43,7 @@ func (c *Conn) sees(o *deleted.Object) bool {
 
 // coveredBy returns a deleted vhost and the objects that were in its trash.
 func (tr *Trash) coveredBy(id uint64) []keptObject {
-	return tr.objects(func(o *deleted.Object) bool { return o.ID == id || o.Within == id })
+	return tr.objects("", func(o *deleted.Object) bool { return o.ID == id || o.Within == id })
 }
 
 // guardKept applies the ACLs that covered a queue before its deletion. It admits a queue that is not kept.
@@ -133,7 +134,7 @@ func (tr *Trash) withObjects(c *Conn, f TrashFilter, entries []TrashEntry) []Tra
 
 // deletedStream finds the deleted stream or topic that f names, by its own name or a partition's.
 func (tr *Trash) deletedStream(c *Conn, f TrashFilter) (_ keptObject, found bool) {
-	objects := tr.objects(func(o *deleted.Object) bool {
+	objects := tr.objects("", func(o *deleted.Object) bool {
 		named := o.Name == f.Name || slices.ContainsFunc(o.Defs.Queues, func(d QueueDef) bool { return d.Name == f.Name })
 		return named && !f.Held && c.sees(o) && o.Matches(&f)
 	})
@@ -243,7 +244,7 @@ func (tr *Trash) EmptyVHost(name string, id uint64, r *Review) (messages int, e 
 }
 
 func (tr *Trash) deletedVHosts(name string, id uint64) []keptObject {
-	return tr.objects(func(o *deleted.Object) bool {
+	return tr.objects("", func(o *deleted.Object) bool {
 		return o.Kind == inventory.VHost && o.Name == name && o.Within == 0 && (id == 0 || o.ID == id)
 	})
 }

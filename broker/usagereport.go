@@ -187,7 +187,7 @@ func (r *usageReport) files() usage.Files {
 	journal, _ := r.b.store.Stats()
 	f := usage.Files{Journal: journal.Bytes, Live: journal.LiveSize, Reclaimable: journal.Reclaimable}
 	trashed := map[string]int64{}
-	for _, q := range r.b.trash.withBins() {
+	for _, q := range r.b.trash.withBins("") {
 		q.mu.Lock()
 		q.trash.bin.Entries(func(_ trash.Entry, u trash.Usage) {
 			f.TrashedMessages += u.Bytes

@@ -84,6 +84,7 @@ type Set struct {
 	account *trash.Account
 	objects map[uint64]*object
 	owners  map[uint64]*object // by the id of a kept queue
+	names   trash.Index[*object]
 	empty   int
 }
 
@@ -122,6 +123,7 @@ func (s *Set) Add(d catalog.Deleted) {
 		s.owners[id] = o
 	}
 	s.objects[d.ID] = o
+	s.names.Add(o.Name, o)
 	s.account.Add(o.usage())
 	if o.Empty {
 		s.empty++
@@ -183,8 +185,11 @@ func (s *Set) Kept(id uint64) []uint64 {
 }
 
 // List returns the matching objects, newest first.
-func (s *Set) List(match func(*Object) bool) (list []Object) {
-	for _, o := range s.objects {
+func (s *Set) List(match func(*Object) bool) []Object { return s.Named("", match) }
+
+// Named is List for the objects with a name, or for all with "".
+func (s *Set) Named(name string, match func(*Object) bool) (list []Object) {
+	for _, o := range s.names.Named(name) {
 		if match(&o.Object) {
 			list = append(list, o.Object)
 		}
@@ -266,6 +271,7 @@ func (s *Set) Forget(id uint64) (queues []uint64) {
 		return nil
 	}
 	delete(s.objects, id)
+	s.names.Remove(o.Name, o)
 	for queue := range o.kept {
 		s.release(o, queue)
 		queues = append(queues, queue)
