@@ -92,7 +92,7 @@ function exchange(ctx, vhost, name) {
         { id: "state", title: "State", content: twoColumns(flow.el, card("Details", details)) },
         { id: "bindings", title: "Bindings", content: name === "" ? card(null, "Every queue is bound to the default exchange by its name.")
           : [h("h2", {}, "From this exchange"), from.content, h("h2", {}, "To this exchange"), to.content, card("Add binding", binder(vhost, { from: name }))] },
-        { id: "publish", title: "Publish", content: card("Publish a message", publisher(ctx, vhost, name)) },
+        { id: "publish", title: "Publish", content: card("Publish a message", publisher(vhost, name)) },
         { id: "held", title: "Held messages", load: async () => browser(ctx, vhost, name, { held: true }) },
       ]),
     ],

@@ -9,7 +9,7 @@ import { SHOWN, messageRow, messageTable } from "./messagetable.js";
 import { previewDialog } from "./preview.js";
 
 // publisher is a form that publishes to an exchange; key: the routing key, unless the user gives it.
-export function publisher(ctx, vhost, exchange, key) {
+export function publisher(vhost, exchange, key) {
   const list = [
     key === undefined && { name: "routing_key", label: "Routing key" },
     { name: "payload", label: "Payload", type: "text", rows: 6, wide: true },
@@ -25,7 +25,6 @@ export function publisher(ctx, vhost, exchange, key) {
       properties.delivery_mode = Number(v.delivery_mode);
       if (Object.keys(v.headers).length > 0) properties.headers = v.headers;
       const { routed } = await post(`/exchanges${path(vhost, exchangeName(exchange))}/publish`, { routing_key: key ?? v.routing_key, payload: v.payload, payload_encoding: v.encoding, properties });
-      ctx.refresh();
       if (!routed) throw new Error("The message was published but not routed: no binding matches.");
       return "Published.";
     },

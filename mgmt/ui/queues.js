@@ -220,10 +220,7 @@ function queue(ctx, vhost, name) {
     return `${plural(released, "message")} released.`;
   });
   const retryButton = button("Retry now", retry);
-  const setState = async (action, result) => {
-    await put(`${where}/${action}`);
-    return result;
-  };
+  const setState = (action, result) => put(`${where}/${action}`).then(() => result);
   const pause = () => ask("Pause queue", `The consumers of ${name} will get no messages until you resume it. It still accepts messages, and its TTL and length limits still apply.`, "Pause", () => setState("pause", "Paused."));
   const resume = () => setState("resume", "Resumed.").then(toast, (e) => toast(e.message));
   const pauseButton = button("Pause", pause);
@@ -239,7 +236,7 @@ function queue(ctx, vhost, name) {
       tabs(ctx, [
         { id: "state", title: "State", content: [clients, groups, range, twoColumns(lengths.el, flow.el), twoColumns(card("Details", details), card("Policies", policies)), consumers] },
         { id: "bindings", title: "Bindings", content: [bindings.content, card("Bind to an exchange", binder(vhost, { to: { kind: "q", name } }))] },
-        { id: "publish", title: "Publish", content: card("Publish a message to this queue", publisher(ctx, vhost, "", name)) },
+        { id: "publish", title: "Publish", content: card("Publish a message to this queue", publisher(vhost, "", name)) },
         { id: "messages", title: "Messages", load: async () => messagesOf(ctx, vhost, name, await isStream) },
       ]),
     ],

@@ -21,8 +21,10 @@ export const trashRequest = (verb, { vhost, ...body }, options) => (body.source
   : { method: "POST", where: `/trash${path(vhost, `${verb}-vhost`)}`, body });
 
 /** Returns sentences about the objects of a restore. @param {any} restored @param {string} predicate */
-export const describeRestored = (restored, predicate) =>
-  (restored ? [...restored.objects.map((o) => `The ${o.type} ${o.name} ${predicate}.`), ...restored.notes] : []);
+export function describeRestored(restored, predicate) {
+  const { objects = [], notes = [] } = restored ?? {};
+  return [...objects.slice(0, 3).map((o) => `The ${o.type} ${o.name} ${predicate}.`), objects.length > 3 && "There are more.", ...notes].filter(Boolean);
+}
 
 /**
  * Restores until progress leaves the page. It returns the result as text, and throws it if messages remain.
