@@ -65,6 +65,7 @@ func rewriteDocuments(root string) error {
 	for _, table := range publishedTables() {
 		sections[table] = readText(filepath.Join(root, resultsDir, table+machineSuffix)) + "\n" + r.table(table)
 	}
+	stateMachineOnce(sections)
 	for _, name := range []string{"BENCHMARKS.md", "README.md"} {
 		file := filepath.Join(root, name)
 		text, err := os.ReadFile(file)

@@ -10,16 +10,21 @@ import (
 func TestCommandsPrintWhatThePagesShow(t *testing.T) {
 	type part struct{ from, to string }
 	for page, p := range map[string]part{
-		"README.md":         {},
-		"docs/cli.md":       {},
-		"docs/concepts.md":  {},
-		"docs/exchanges.md": {},
-		"docs/kafka.md":     {"## Topics", "## Consumer groups"},
-		"docs/policies.md":  {},
-		"docs/queues.md":    {},
-		"docs/streams.md":   {"", "## Consuming"},
-		"docs/trash.md":     {},
-		"docs/undo.md":      {},
+		"README.md":           {},
+		"docs/cli.md":         {},
+		"docs/concepts.md":    {},
+		"docs/exchanges.md":   {},
+		"docs/kafka.md":       {"## Topics", "## Consumer groups"},
+		"docs/policies.md":    {},
+		"docs/queues.md":      {},
+		"docs/streams.md":     {"", "## Consuming"},
+		"docs/previews.md":    {"", "The broker runs"},
+		"docs/rabbitmqctl.md": {},
+		"docs/retries.md":     {},
+		"docs/sharing.md":     {"", "## See the usage"},
+		"docs/trash.md":       {},
+		"docs/undo.md":        {},
+		"docs/work-queues.md": {"", "## Find a blocked group"},
 	} {
 		t.Run(page, func(t *testing.T) {
 			t.Parallel()
