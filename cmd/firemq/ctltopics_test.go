@@ -32,3 +32,17 @@ func TestBulkVerbs(t *testing.T) {
 	s.want(0, "delete-queues q --permanent", "This cannot be undone.")
 	s.want(0, "trash list", "no entries")
 }
+
+func TestDotsAreNamesAndNotPaths(t *testing.T) {
+	s := newTrashScript(t)
+	s.want(0, "declare-queue contents")
+	s.want(1, "purge .", "not found")
+	for _, name := range []string{".", ".."} {
+		s.want(0, "declare-queue "+name)
+		s.want(0, "purge "+name+" --max-lost 0")
+		s.want(0, "delete-queue "+name+" --dry-run", "Queue '"+name+"'")
+		s.undo(s.want(0, "delete-queue "+name), "queue "+name+" restored")
+		s.want(1, "create-topic "+name, "invalid topic name")
+	}
+	s.wantReady("contents", 0)
+}

@@ -15,6 +15,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"github.com/firemq/firemq/internal/adminsock"
 )
@@ -110,7 +111,7 @@ func (r Request) build(ctx context.Context, base string) (*http.Request, error) 
 		}
 		body = bytes.NewReader(encoded)
 	}
-	request, err := http.NewRequestWithContext(ctx, r.Method, base+r.Path, body)
+	request, err := http.NewRequestWithContext(ctx, r.Method, base+withoutDotSegments(r.Path), body)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrInvalidURL, err)
 	}
@@ -121,6 +122,23 @@ func (r Request) build(ctx context.Context, base string) (*http.Request, error) 
 		request.Header[name] = values
 	}
 	return request, nil
+}
+
+// withoutDotSegments moves the names "." and ".." into the query. A server resolves them in a path even
+// if they are escaped, so the purge of the queue "." would delete the queue "contents".
+func withoutDotSegments(target string) string {
+	path, query, _ := strings.Cut(target, "?")
+	segments, moved := strings.Split(path, "/"), url.Values{}
+	for i, segment := range segments {
+		if segment == "%2E" || segment == "%2E%2E" { // as api.Path escapes them
+			segments[i] = "-"
+			moved.Set(fmt.Sprint("segment.", i-1), strings.ReplaceAll(segment, "%2E", ".")) // "/api" has the number 0
+		}
+	}
+	if len(moved) == 0 {
+		return target
+	}
+	return strings.Join(segments, "/") + "?" + strings.TrimPrefix(query+"&"+moved.Encode(), "&")
 }
 
 // isOtherServer guards a guessed URL. During a migration, that port often belongs to RabbitMQ, which
