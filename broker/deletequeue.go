@@ -45,7 +45,11 @@ func (c *Conn) deletePermitted(q *Queue, ifUnused, ifEmpty bool) (int, *Error) {
 		case ifUnused && q.consumers.Len() > 0, readByGroup:
 			return refuse(PreconditionFailed, "%s in use", queueName(name, c.vhost.name))
 		}
-		return c.review.Approve(q.contents().Deletion())
+		effect := q.contents().Deletion()
+		if q.IsStream() && c.vhost.topics.Outlive(name) { // the user may not be allowed to see the topic's name
+			effect.Note("It is a partition of a topic or super stream. That partition is offline until the stream exists again.")
+		}
+		return c.review.Approve(effect)
 	})
 	if e == nil {
 		c.awaitCascades()
@@ -67,8 +71,9 @@ func (b *Broker) deleteQueue(q *Queue, t *turn, still func() bool) int {
 	return n
 }
 
-// deleteQueueIf deletes q when ok, called with its lock held, allows it. Its consumers are
-// told, its messages moved to the trash or dropped without dead-lettering, and its bindings removed.
+// deleteQueueIf deletes q when ok, called with its lock and that of the topology, allows it.
+// Its consumers are told, its messages moved to the trash or dropped without dead-lettering, and
+// its bindings removed.
 func (b *Broker) deleteQueueIf(q *Queue, t *turn, by deleter, ok func() *Error) (int, *Error) {
 	b.topo.Lock()
 	listed := b.topo.storedQueue(q.vhost, q.name) == q // otherwise its topic or vhost has been deleted

@@ -18,7 +18,7 @@ const offline = (n) => n > 0 && [" ", badge("offline", "A partition's stream has
 
 const create = (ctx) => formDialog("New topic", [
   NAME_FIELD,
-  { ...vhostField(ctx), hint: "Kafka clients use --kafka-vhost" },
+  { ...vhostField(ctx), hint: "Kafka clients see only one vhost" },
   { name: "partitions", label: "Partitions", type: "number", min: 1, placeholder: "default" },
   ...MAIN_SETTINGS.map((name) => ({ name, label: name, placeholder: "default" })),
 ], "Create", async ({ name, vhost, partitions, ...settings }) => {
@@ -27,7 +27,7 @@ const create = (ctx) => formDialog("New topic", [
 });
 
 export const topics = (ctx) => (ctx.rest.length === 2 ? topic(ctx, ...ctx.rest) : listPage(ctx, {
-  title: "Topics", what: "topics", vhosts: true, sort: "name", where: () => TOPICS + ctx.scope, empty: "There are no topics here yet.",
+  title: "Topics", what: "topics", vhosts: true, sort: "name", where: () => TOPICS + ctx.scope, empty: "No topics.",
   actions: button("New topic", () => create(ctx), "primary"),
   columns: [
     { title: "Name", sort: "name", class: "name", cell: (t) => [anchor(t.name, "topics", t.vhost, t.name), offline(t.offline_count)] },
@@ -54,7 +54,7 @@ function changeSettings(where, current) {
 
 /** @param {string} where @param {number} current */
 const addPartitions = (where, current) => formDialog("Add partitions", [{
-  name: "partitions", label: "New total", type: "number", min: current + 1, required: true, wide: true,
+  name: "partitions", label: "New total", type: "number", min: current + 1, value: current, required: true, wide: true,
   hint: "This cannot be undone. A key then goes to another partition than before, so its order can break once.",
 }], "Add", async (v) => {
   await post(`${where}/partitions`, v);

@@ -30,6 +30,10 @@ test("the list of queues omits partitions until they are asked for", async (t) =
   const page = await open(t, { hash: "#/queues" });
   await page.getByText("1–1 of 1").waitFor();
   assert.deepEqual(await page.locator("td.name").allTextContents(), ["single"]);
+  await page.getByRole("searchbox").fill("orders");
+  await page.getByText("1–2 of 2").waitFor();
+  await page.getByRole("searchbox").fill("");
+  await page.getByText("1–1 of 1").waitFor();
   await page.getByLabel("Show partitions").check();
   await page.getByText("1–3 of 3").waitFor();
   await page.reload();

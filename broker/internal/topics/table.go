@@ -97,6 +97,12 @@ func (t *Table[S]) Listing(stream string) (names []string) {
 	return names
 }
 
+// Outlive reports whether a topic would remain without a stream, and so have an offline partition.
+func (t *Table[S]) Outlive(stream string) bool {
+	isOther := func(p Partition) bool { return p.Stream != stream && t.queues.StreamID(p.Stream) != 0 }
+	return slices.ContainsFunc(t.partitionOf[stream], func(d *Def) bool { return slices.ContainsFunc(d.Partitions, isOther) })
+}
+
 // FirstStream returns the ID of the first partition that has a stream, or 0.
 func (t *Table[S]) FirstStream(partitions []Partition) uint64 {
 	for _, p := range partitions {

@@ -94,7 +94,7 @@ func describeLimit(l quota.Status, f *api.Finding, fix *advice) {
 		if l.Name != quota.MaxBytes {
 			effect = "publishers to names with that prefix are blocked"
 		}
-		f.Cause = fmt.Sprintf("The limit covers %s and allows %s, and %s.", sizeText(l.Used), sizeText(l.Max),
+		f.Cause = fmt.Sprintf("The messages take %s of the %s allowed, and %s.", sizeText(l.Used), sizeText(l.Max),
 			count(l.Blocked, "connection is blocked", "connections are blocked"))
 		if l.LowReserve {
 			f.Cause += " Most of the reserve above the limit is used, so consumers that also publish can be blocked too."

@@ -100,6 +100,8 @@ func (v *transfer) run(args []string) error {
 	case err == nil:
 		v.warnOfMissing(&total)
 		err = v.failure(&total)
+	case total.Done == 0 && v.action == "restore" && !v.byPattern && strings.ContainsAny(args[0], "^*"):
+		return fmt.Errorf("%w; for a regular expression, add --pattern", err)
 	case total.Done == 0 && err != errTransferInterrupted:
 		return err
 	default:

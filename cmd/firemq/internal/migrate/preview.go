@@ -214,7 +214,7 @@ func (m *migration) earlyExpiry(ctx context.Context, q *migratedQueue) string {
 	case src.DeadLetterExchange != nil:
 		return "its expired messages reach no dead-letter queue; give it the source's dead-letter exchange and bind a queue"
 	case shorter(f.MessageTTL, src.ownTTL) && !m.source.expiresWithin(ctx, q, f.MessageTTL):
-		return fmt.Sprintf("its message-ttl of %d ms comes from a policy, and the source may keep messages that are older than that policy; "+
+		return fmt.Sprintf("its message-ttl of %d ms comes from a policy, so messages from before that policy would begin to expire; "+
 			"remove the key on the destination until a run with --messages-only has moved them", f.MessageTTL)
 	}
 	return ""

@@ -132,7 +132,7 @@ var findings = map[string]words{
 		`There are 8 connections, and limits\.connections allows 10\.` + mostConnections,
 		`Run "firemq ctl list connections" to find connection leaks, or raise limits.connections.` + limitConnections},
 	"vhost-limit-reached": {api.Warning, "vhost", `The vhost has reached its limit max-bytes:logs, so publishers to names with that prefix are blocked\.`,
-		`The limit covers 1\.0 MiB and allows 1\.0 MiB, and 2 connections are blocked\. Largest objects: queue 'logs' \(1\.0 MiB, mostly unacknowledged\)\.`,
+		`The messages take 1\.0 MiB of the 1\.0 MiB allowed, and 2 connections are blocked\. Largest objects: queue 'logs' \(1\.0 MiB, mostly unacknowledged\)\.`,
 		`Make the consumers acknowledge their messages and set a prefetch count. Find the consumers with "firemq ctl unacked --vhost a logs". ` +
 			`To raise the limit, run "firemq ctl set-vhost-limit --vhost a max-bytes:logs SIZE".`},
 	"vhost-near-limit": {api.Warning, "vhost", `The vhost is close to its limit max-connections, at which new connections are refused\.`,
