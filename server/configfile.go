@@ -157,8 +157,8 @@ func nearest(key string) string {
 
 // commandVariables are environment variables that are no settings of the broker.
 var commandVariables = []string{
-	"FIREMQ_CONFIG", "FIREMQ_URL", "FIREMQ_HTTP_URL", "FIREMQ_USER", "FIREMQ_PASS", "FIREMQ_CA_FILE", "FIREMQ_FROM",
-	rabbitconf.HomeVariable,
+	"FIREMQ_CONFIG", "FIREMQ_URL", "FIREMQ_HTTP_URL", "FIREMQ_USER", "FIREMQ_PASS", "FIREMQ_CA_FILE",
+	"FIREMQ_FROM", "FIREMQ_KEEP_OFFSETS", rabbitconf.HomeVariable,
 }
 
 // Misspelt gives the names in environ, of the form NAME=value, that are almost but not quite those of settings,
