@@ -36,5 +36,7 @@ func (m *lossModel) checkRestore() {
 	m.crash()
 	m.passTimers() // a message keeps its due time, and its own TTL can remove it again
 	taken := strings.Fields(strings.ReplaceAll(m.takeAll("restored"), "*", ""))
-	m.requireUnprocessed(append(taken, m.trashedBodies(TrashFilter{Name: "restored"})...))
+	// The model does not track transient messages, which have no body. A quorum queue stores them too.
+	trashed := slices.DeleteFunc(m.trashedBodies(TrashFilter{Name: "restored"}), func(body string) bool { return body == "" })
+	m.requireUnprocessed(append(taken, trashed...))
 }
