@@ -159,10 +159,11 @@ func (u *PolicyUpdate) Apply() {
 // After the deadline, the remaining queues shrink concurrently.
 func trimInTurn(v *VHost, queues []*Queue, deadline time.Time) {
 	var p pacer
+	var chains trimChains
 	for i, q := range queues {
 		q.applyPolicies(v)
 		if i < len(queues)-1 && q.settings.Load().DeadLetterExchange != nil {
-			q.finishTrim(deadline, (*Queue).isForwarding)
+			chains.finish(q, deadline)
 		}
 		p.count()
 	}

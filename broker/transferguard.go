@@ -61,13 +61,14 @@ func awaitDeadLetters(f *forecast.Forecast) *Error {
 	if f == nil {
 		return nil
 	}
+	var feeders []*Queue
 	for _, feeder := range f.FeedersOfBounded() {
-		q := feeder.(forecastSource)
-		finished := q.finishTrim(f.Deadline, (*Queue).isForwarding)
-		if !finished {
-			return refuse(ResourceError, "%s has not forwarded its dead letters within %v; repeat the action when it has none in transit",
-				queueName(q.name, q.vhost), forecast.Timeout)
-		}
+		feeders = append(feeders, feeder.(forecastSource).Queue)
+	}
+	late := finishForwarding(feeders, f.Deadline)
+	if late != nil {
+		return refuse(ResourceError, "%s has not forwarded its dead letters within %v; repeat the action when it has none in transit",
+			queueName(late.name, late.vhost), forecast.Timeout)
 	}
 	return nil
 }

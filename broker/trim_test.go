@@ -71,6 +71,57 @@ func TestSimulationOfShrinkingChains(t *testing.T) {
 	})
 }
 
+// The trim of "first" pushes stored messages out of "relay", and the trim of "second" must wait for them.
+func TestTrimWaitsForTheWholeChain(t *testing.T) {
+	n := newTestNode(t)
+	n.classic("first", deadLetterTo("relay")...)
+	n.classic("second", deadLetterTo("end")...)
+	n.classic("relay", deadLetterTo("end", number("x-max-length-bytes", 5000))...)
+	n.classic("end", number("x-max-length-bytes", 100))
+	n.put("first", strings.Repeat("f", 5000))
+	n.put("relay", repeated("rr", 2500))
+	n.put("second", repeated("s", 100))
+	u := n.policyUpdate("^(first|second)$", number("max-length", 0))
+	want := 2601 - n.previewLoss(u)
+	n.ok(u.Run(nil))
+	left := n.awaitTrimmed("first") + n.awaitTrimmed("second") + n.awaitTrimmed("relay") + n.awaitTrimmed("end")
+	if left != want {
+		t.Errorf("%d messages are left, but %d in the preview", left, want)
+	}
+}
+
+// Dead letters reach "end" both directly and through "relay", so their order is unknown.
+func TestSimulationOfMergingDeadLetters(t *testing.T) {
+	seeded.Each(t, 20, 200, func(t *testing.T, seed uint64) {
+		r := rand.New(rand.NewPCG(seed, 0))
+		n := newTestNode(t)
+		count, relayed := oneOf(r, 30, 200, 1500), oneOf(r, 30, 200, 1500)
+		n.ok(n.DeclareExchange(&ExchangeDeclare{Name: "both", Type: "fanout", Durable: true}))
+		n.classic("source", word("x-dead-letter-exchange", "both"))
+		n.classic("relay", deadLetterTo("end", number("x-max-length", int64(relayed)))...)
+		n.classic("end", number("x-max-length-bytes", r.Int64N(400)))
+		n.ok(n.BindQueue("relay", "both", "", nil))
+		n.ok(n.BindQueue("end", "both", "", nil))
+		n.put("source", repeated(strings.Repeat("s", 1+r.IntN(9)), count))
+		n.put("relay", repeated(strings.Repeat("r", 1+r.IntN(9)), relayed))
+		u := n.policyUpdate("^source$", number("max-length", 0))
+		atLeast := 2*count + relayed - n.previewLoss(u)
+		n.ok(u.Run(nil))
+		left := n.awaitTrimmed("source") + n.awaitTrimmed("relay") + n.awaitTrimmed("end")
+		if left < atLeast || atLeast < relayed {
+			t.Errorf("%d messages are left, but %d in the preview; the relay keeps %d", left, atLeast, relayed)
+		}
+	})
+}
+
+func (n *testNode) previewLoss(u *PolicyUpdate) (lost int) {
+	effects, _ := n.dryRun(u.Run).Effects()
+	for _, e := range effects {
+		lost += e.Lost.Total()
+	}
+	return lost
+}
+
 // awaitTrimmed returns the length of a queue that receives no more messages.
 func (n *testNode) awaitTrimmed(name string) (length int) {
 	q, _ := n.b.Queue("/", name)

@@ -35,6 +35,7 @@ type Forecast struct {
 	unblocked map[Source]int                // retained dead letters that a target now accepts
 	queues    map[Source]*Queue
 	order     []*Queue
+	step      int                                  // counts the trims, each of which ends before the next begins
 	reached   map[inventory.Object]map[string]bool // the queues behind an exchange; see Feeds
 
 	transfer Transfer         // zero for other actions
@@ -52,6 +53,7 @@ type Queue struct {
 	settings *catalog.Effective
 	trial    *queue.Trial // nil until a message may have to leave
 	room     StreamRoom   // of a stream that receives messages
+	arrivals arrivalOrder
 	// busy means that the forecast does not follow dead letters into it. It is either part of a cycle,
 	// which would recurse once for each message, or a bounded queue that a transfer is emptying.
 	busy bool
@@ -114,6 +116,7 @@ func (f *Forecast) Report(add func(inventory.Effect)) {
 		if p.room != nil && p.room.Exceeded() {
 			p.Note("The loss is an estimate, because a stream removes whole segments.")
 		}
+		p.assumeWorstOrder()
 		p.Lost[inventory.DeadLetters] = max(p.Lost[inventory.DeadLetters], p.Displaces(0, 0))
 		if p.added > 0 {
 			p.Note("It receives %s.", inventory.Messages(p.added))
@@ -289,6 +292,9 @@ func (p *Queue) deadLetter(d *queue.Dead) (forwarded, certain bool) {
 	certain = true
 	for _, q := range route.Targets {
 		target := f.Of(q)
+		if !target.busy {
+			target.noteArrival(p, len(m.Body()))
+		}
 		p.feedsBounded = p.feedsBounded || target.Bounded() || q.IsLimitedStream()
 		overflow := target.settings.Config.Overflow
 		switch {

@@ -65,6 +65,7 @@ func (p *Queue) reconfigure(old *catalog.Effective, feeders func() []Source) {
 		return
 	}
 	if p.f.untrimmed[q] {
+		p.f.step++
 		p.startTrial()
 		p.trial.Reconfigure(s.Config, p.remove)
 	}

@@ -34,6 +34,7 @@ func (f *Forecast) Guarded() bool { return f.transfer.Guard != nil }
 func (p *Queue) AddWithDrops(m *message.Message, place queue.Place) int {
 	dropped := func() int { return p.Lost.Total() + p.DeadLettered + p.Displaces(0, 0) }
 	before := dropped()
+	p.noteArrival(nil, len(m.Body()))
 	p.force(m, p.f.sourceOf(place))
 	return dropped() - before
 }
