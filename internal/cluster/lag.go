@@ -31,6 +31,23 @@ func (c *core) lagBytes(progress map[uint64]tracker.Progress, reports map[string
 	return lag
 }
 
+// lagBasis is the input of the latest estimate of lagBytes.
+type lagBasis struct {
+	reports      map[string]report
+	appliedBytes int
+}
+
+// refreshLag repeats the leader's estimate after a bulk write, without waiting for the next review.
+// A starting node decides from one report that it has caught up, and then stays ready.
+// It runs on the Raft goroutine, with Node.mu held.
+func (v *view) refreshLag(c *core) {
+	if c.appliedBytes-v.lagBasis.appliedBytes < batchSteps*c.tailStep {
+		return
+	}
+	v.lagBasis.appliedBytes = c.appliedBytes
+	v.lagBytes = c.lagBytes(c.raw.Status().Progress, v.lagBasis.reports)
+}
+
 // snapshotCopy describes the snapshot that this node is fetching.
 type snapshotCopy struct {
 	bytes   int64

@@ -24,6 +24,7 @@ type view struct {
 	log                      status.Log
 	lag                      map[uint64]uint64
 	lagBytes                 map[uint64]int64
+	lagBasis                 lagBasis
 	commitDelays             map[uint64]time.Duration
 	leaderChanges, installed uint64
 	diverged                 []uint64 // member IDs
@@ -69,6 +70,9 @@ func (n *Node) publish(c *core) {
 		v.membership = m
 		n.learn(report{Cluster: n.identity.Cluster, Membership: m})
 	}
+	if s.Lead == c.id {
+		v.refreshLag(c)
+	}
 	leader, _ := n.latest.byID(s.Lead)
 	if leader.Name == v.leader && s.GetTerm() == v.term {
 		return
@@ -103,6 +107,7 @@ func (n *Node) publishProgress(c *core, reports map[string]report) {
 	defer n.mu.Unlock()
 	n.view.lag, n.view.commitDelays = lag, delays
 	n.view.lagBytes = c.lagBytes(s.Progress, reports)
+	n.view.lagBasis = lagBasis{reports, c.appliedBytes}
 	n.view.log = c.logStatus()
 	n.compareClocks()
 	for id := range c.diverged {

@@ -32,6 +32,16 @@ func awaitOutput(t *testing.T, p *brokertest.Process, text string) {
 	must.Eventually(t, text, func() bool { return strings.Contains(p.Output(), text) })
 }
 
+// member returns this node's view of a member.
+func (n *node) member(x *node) status.Node {
+	for _, member := range n.status().Nodes {
+		if member.Name == x.name {
+			return member
+		}
+	}
+	return status.Node{}
+}
+
 func TestGuardsWaitForACompleteCopy(t *testing.T) {
 	tier.Load(t)
 	t.Parallel()
@@ -41,6 +51,7 @@ func TestGuardsWaitForACompleteCopy(t *testing.T) {
 	leader, slow, other := nodes[0], nodes[1], nodes[2]
 	slow.stop()
 	leader.store("backlog", 40<<20) // in few log entries
+	stored := leader.member(leader).Resources.UptimeMillis
 	for _, wiped := range []bool{false, true} {
 		if wiped {
 			slow.wipe()
@@ -48,10 +59,11 @@ func TestGuardsWaitForACompleteCopy(t *testing.T) {
 		limits[slow].SetLimit(200_000)
 		slow.start()
 		c.await("the slow node is connected", func() bool {
-			return slow.status().Serving && slices.ContainsFunc(other.status().Nodes, func(n status.Node) bool {
-				return n.Name == slow.name && n.Reachable && (!wiped || n.Copy.Bytes > 0)
-			})
+			seen := other.member(slow)
+			return slow.status().Serving && seen.Reachable && (!wiped || seen.Copy.Bytes > 0)
 		})
+		// A follower learns the lag from periodic reports, and its latest one can predate the backlog.
+		c.await("a current report of the leader", func() bool { return other.member(leader).Resources.UptimeMillis > stored })
 		if code := other.api("GET", "/health/checks/node-is-quorum-critical", "", nil); code != 503 || slow.ready() {
 			t.Fatalf("wiped %t: the check gives %d, and the slow node's readiness is %t", wiped, code, slow.ready())
 		}
