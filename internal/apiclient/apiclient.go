@@ -79,6 +79,11 @@ func (c *Client) Send(ctx context.Context, r Request) (*http.Response, error) {
 		}
 		c.Guessed = false
 	}
+	// Another server would ignore the names in the query, and act on an object named "-".
+	if !local && withoutDotSegments(r.Path) != r.Path && c.isOtherServer(ctx) {
+		return nil, fmt.Errorf(`only FireMQ accepts the names "." and ".." over HTTP, and %s is %w: `+
+			"use that server's own tools", c.URL, ErrOtherServer)
+	}
 	if !local || r.Login {
 		request.SetBasicAuth(c.User, c.Password)
 	}

@@ -78,6 +78,19 @@ func TestGuessedURLOfAnotherServerGetsNoCredentials(t *testing.T) {
 	}
 }
 
+func TestDotsAreNotSentToAnotherServer(t *testing.T) {
+	c := serve(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/healthz" {
+			t.Errorf("the server received %s %s", r.Method, r.URL)
+		}
+		http.NotFound(w, r)
+	})
+	_, _, err := c.Do(t.Context(), Request{Method: http.MethodDelete, Path: "/api/queues/v/%2E"})
+	if !errors.Is(err, ErrOtherServer) {
+		t.Errorf("got %v, want ErrOtherServer", err)
+	}
+}
+
 func TestRefusalText(t *testing.T) {
 	for body, want := range map[string]string{
 		`{"error": "bad_request", "reason": "queue &#39;q&#39;\n"}`: "queue 'q'",

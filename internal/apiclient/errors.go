@@ -14,7 +14,7 @@ import (
 var (
 	// ErrInvalidURL reports that no request can be made from Client.URL and the path.
 	ErrInvalidURL = errors.New("invalid URL")
-	// ErrOtherServer reports that a guessed URL does not belong to FireMQ.
+	// ErrOtherServer reports that a URL does not belong to FireMQ.
 	ErrOtherServer = errors.New("another server")
 )
 
