@@ -5,12 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"strconv"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/cmd/firemq/internal/cli"
 	"github.com/firemq/firemq/cmd/firemq/internal/console"
+	"github.com/firemq/firemq/cmd/firemq/internal/messagefile"
 	"github.com/firemq/firemq/internal/transport"
 )
 
@@ -64,6 +66,20 @@ func (f *clientFlags) dialAMQP(url string, timeout time.Duration) (*amqp.Connect
 		return nil, fmt.Errorf("cannot connect to %s port %d (%s): %s", uri.Host, uri.Port, cli.Cause(err), hint)
 	}
 	return conn, nil
+}
+
+// maxAMQPBody returns the size limit that the broker announces, or else the highest that it can have.
+func (f *clientFlags) maxAMQPBody() (int, error) {
+	conn, err := f.connectAMQP()
+	if err != nil {
+		return 0, err
+	}
+	defer conn.CloseDeadline(time.Now().Add(time.Second))
+	announced, _ := conn.Properties["max_message_size"].(string)
+	if limit, err := strconv.Atoi(announced); err == nil && limit > 0 {
+		return min(limit, messagefile.MaxBody), nil
+	}
+	return messagefile.MaxBody, nil
 }
 
 // publishAMQP is send for any AMQP 0-9-1 broker.

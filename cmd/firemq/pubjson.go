@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"slices"
 	"strings"
@@ -21,13 +22,14 @@ import (
 	fire "github.com/firemq/firemq/sdk/go"
 )
 
-// fileImport is pub --json. It reads its input twice: to check all messages, and to publish them.
+// fileImport is pub --json. It reads its input at least twice: to check all messages, and to publish them.
 type fileImport struct {
 	*pubFlags
 	overrides       fire.Message // from the command line
 	redirects       bool         // overrides has a destination
 	setsPersistence bool
 	removedCC       bool
+	maxBody         int // bytes
 }
 
 func (f *pubFlags) publishJSON(c *cobra.Command, t terminal, args []string) error {
@@ -64,7 +66,11 @@ func (f *pubFlags) publishJSON(c *cobra.Command, t terminal, args []string) erro
 		return fmt.Errorf("read the messages: %w", err)
 	}
 	defer release()
+	x.maxBody = cli.MaxBody
 	lines, err := x.check(file)
+	if errors.Is(err, messagefile.ErrTooLarge) && x.usesAMQP() {
+		lines, err = x.checkLarge(file)
+	}
 	if err != nil {
 		return fmt.Errorf("%s: %w; nothing was published", cmp.Or(f.file, "standard input"), err)
 	}
@@ -117,7 +123,7 @@ func (f *pubFlags) openRereadable(t terminal) (_ *os.File, release func(), err e
 // check returns the line of each message.
 func (x *fileImport) check(file io.Reader) (lines []int, err error) {
 	user := x.loginName()
-	for stored, err := range messagefile.Read(file, x.maxBody()) {
+	for stored, err := range messagefile.Read(file, x.maxBody) {
 		if errors.Is(err, messagefile.ErrTooLarge) && !x.usesAMQP() {
 			return nil, fmt.Errorf("%w; use an amqp:// URL", err)
 		}
@@ -132,12 +138,18 @@ func (x *fileImport) check(file io.Reader) (lines []int, err error) {
 	return lines, nil
 }
 
-// maxBody returns the size above which no broker accepts a body over the protocol of the URL.
-func (x *fileImport) maxBody() int {
-	if x.usesAMQP() {
-		return messagefile.MaxBody
+// checkLarge repeats check with the limit of the AMQP broker. Reading a message takes several times its
+// size in memory, so a first pass looks for one above that limit.
+func (x *fileImport) checkLarge(file io.ReaderAt) (lines []int, err error) {
+	x.maxBody, err = x.maxAMQPBody()
+	if err != nil {
+		return nil, err
 	}
-	return cli.MaxBody
+	err = messagefile.CheckSizes(io.NewSectionReader(file, 0, math.MaxInt64), x.maxBody)
+	if err != nil {
+		return nil, fmt.Errorf("%w; shorten it, or raise the broker's --max-message-size", err)
+	}
+	return x.check(io.NewSectionReader(file, 0, math.MaxInt64))
 }
 
 // loginName returns the user in the URL, or "" if it is unknown.
@@ -218,7 +230,7 @@ func (x *fileImport) publish(ctx context.Context, t terminal, file io.Reader, li
 	changed := errors.New("the file has changed since it was checked")
 	messages := func(yield func(fire.Message, error) bool) {
 		n := 0
-		for stored, err := range messagefile.Read(file, x.maxBody()) {
+		for stored, err := range messagefile.Read(file, x.maxBody) {
 			if err != nil || n == len(lines) || stored.Line != lines[n] {
 				yield(fire.Message{}, cmp.Or(err, changed))
 				return

@@ -12,6 +12,7 @@ import (
 	"github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 )
 
 func TestPubReadsWhatSubWrites(t *testing.T) {
@@ -80,6 +81,22 @@ func TestPubJSONChecksEverythingFirst(t *testing.T) {
 	}
 	if got := runWith(t.Context(), nil, "", "sub", "q", "--peek", "--url", url); !strings.Contains(got.err, "is empty") {
 		t.Errorf("published: %s", got.out)
+	}
+}
+
+func TestPubJSONUsesTheSizeLimitOfAnAMQPBroker(t *testing.T) {
+	tier.System(t)
+	_, url, c := startBroker(t)
+	declare(t, c, "q")
+	for size, want := range map[int]string{
+		17 << 20:    "2 messages confirmed",
+		128<<20 + 1: "line 2: the message exceeds 134217728 bytes; shorten it, or raise the broker's --max-message-size; nothing was published",
+	} {
+		file := `{"body":"a"}` + "\n" + `{"body":"` + strings.Repeat("x", size) + `"}`
+		got := runWith(t.Context(), nil, file, "pub", "--json", "--queue", "q", "--url", url)
+		if !strings.Contains(got.out+got.err, want) {
+			t.Errorf("%d bytes: status %d, %s%s", size, got.status, got.out, got.err)
+		}
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"runtime"
+	"strconv"
 	"strings"
 	"time"
 
@@ -65,6 +66,8 @@ func (s *Session) serverProperties() table.Table {
 		{Name: "cluster_name", Value: table.StringValue(cmp.Or(s.opt.ClusterName, s.b.ClusterName()))},
 		{Name: "copyright", Value: table.StringValue("Copyright (c) the FireMQ authors")},
 		{Name: "information", Value: table.StringValue("AMQP 0-9-1 with RabbitMQ's extensions")},
+		// Clients treat these values as text. With this one, "firemq pub" refuses a message before reading it.
+		{Name: "max_message_size", Value: table.StringValue(strconv.Itoa(s.opt.MaxMessageSize))},
 		{Name: "platform", Value: table.StringValue("Go " + runtime.Version())},
 		{Name: "product", Value: table.StringValue(s.b.Product())},
 		{Name: "version", Value: table.StringValue(s.b.ProductVersion(s.opt.Version))},

@@ -180,6 +180,7 @@ func FuzzRead(f *testing.F) {
 		f.Add(mistake)
 	}
 	f.Fuzz(func(t *testing.T, file string) {
+		must.Succeed(t, CheckSizes(strings.NewReader(file), MaxBody))
 		list, err := readAll(file)
 		if err != nil && !strings.HasPrefix(err.Error(), "line ") {
 			t.Fatal(err)
@@ -231,5 +232,30 @@ func TestOversizedBodyIsNotBuffered(t *testing.T) {
 		if err != nil || len(m.Body) != limit {
 			t.Errorf("a body of escapes within the limit: %v", err)
 		}
+	}
+}
+
+func TestCheckSizes(t *testing.T) {
+	const limit = 4 << 20
+	text := strings.Repeat("€", limit/3) + "x" // the skipped parts end inside a character
+	for i, c := range []struct {
+		message  string
+		tooLarge bool
+	}{
+		{`{"body": "` + text + `"}`, false},
+		{`{"body": "` + text + `\n"}`, true},
+		{`{"body": "` + strings.Repeat(`\"`, limit) + `"}`, false},
+		{`{"body_base64": "` + strings.Repeat("AAAA", limit/3) + `"}`, false},
+		{`{"body_base64": "` + strings.Repeat("AAAA", limit/2) + `"}`, true},
+	} {
+		err := CheckSizes(strings.NewReader("{}\n"+c.message), limit)
+		if errors.Is(err, ErrTooLarge) != c.tooLarge || err != nil && !strings.HasPrefix(err.Error(), "line 2:") {
+			t.Errorf("case %d: %v", i, err)
+		}
+	}
+	s := newScanner(strings.NewReader(`{"body": "`+text+`"}`), limit)
+	s.skims = true
+	if err := s.scan(); err != nil || cap(s.object) > 2*maxMetadata {
+		t.Errorf("the scanner has kept %d bytes: %v", cap(s.object), err)
 	}
 }

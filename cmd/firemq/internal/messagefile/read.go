@@ -34,9 +34,7 @@ var ErrTooLarge = errors.New("the message exceeds")
 // line, and ends the iteration.
 func Read(r io.Reader, maxBody int) iter.Seq2[*Message, error] {
 	return func(yield func(*Message, error) bool) {
-		// Windows PowerShell redirects output as UTF-16.
-		s := scanner{in: bufio.NewReader(transform.NewReader(r, unicode.BOMOverride(transform.Nop))), line: 1, maxBody: maxBody}
-		s.maxText = base64.StdEncoding.EncodedLen(maxBody) + maxMetadata
+		s := newScanner(r, maxBody)
 		for {
 			m, err := s.next()
 			if err == io.EOF {
@@ -53,6 +51,21 @@ func Read(r io.Reader, maxBody int) iter.Seq2[*Message, error] {
 	}
 }
 
+// CheckSizes returns the ErrTooLarge that Read would, without keeping long strings in memory. It leaves
+// all other errors to Read.
+func CheckSizes(r io.Reader, maxBody int) error {
+	s := newScanner(r, maxBody)
+	s.skims = true
+	var err error
+	for err == nil {
+		err = s.scan()
+	}
+	if errors.Is(err, ErrTooLarge) {
+		return s.locate(err)
+	}
+	return nil
+}
+
 // scanner finds the objects of a file. encoding/json checks their syntax, but it counts no lines, and
 // silently accepts repeated keys and invalid UTF-8.
 type scanner struct {
@@ -65,7 +78,21 @@ type scanner struct {
 	maxBody int
 	maxText int // of a message with such a body in base64, without padding
 	padding int // the bytes of object that may vanish in decoding
+
+	skims   bool // drops the content of long strings from object
+	dropped int  // bytes, from the current object
 }
+
+func newScanner(r io.Reader, maxBody int) *scanner {
+	// Windows PowerShell redirects output as UTF-16.
+	in := bufio.NewReader(transform.NewReader(r, unicode.BOMOverride(transform.Nop)))
+	return &scanner{in: in, line: 1, maxBody: maxBody, maxText: base64.StdEncoding.EncodedLen(maxBody) + maxMetadata}
+}
+
+// size returns the bytes of the current object so far, without padding.
+func (s *scanner) size() int { return len(s.object) + s.dropped - s.padding }
+
+func (s *scanner) tooLarge() error { return fmt.Errorf("%w %d bytes", ErrTooLarge, s.maxBody) }
 
 func (s *scanner) locate(err error) error {
 	if s.start != 0 && s.start != s.line {
@@ -74,16 +101,23 @@ func (s *scanner) locate(err error) error {
 	return fmt.Errorf("line %d: %w", s.line, err)
 }
 
-func (s *scanner) next() (*Message, error) {
+// scan reads the next object.
+func (s *scanner) scan() error {
 	s.start = 0
 	if err := s.skipSeparators(); err != nil {
-		return nil, err
+		return err
 	}
 	s.start = s.line
-	if err := s.readObject(); err == io.EOF {
+	err := s.readObject()
+	if err == io.EOF {
 		s.line = s.start
-		return nil, errors.New("the file ends inside this message; check for a missing quote or brace")
-	} else if err != nil {
+		return errors.New("the file ends inside this message; check for a missing quote or brace")
+	}
+	return err
+}
+
+func (s *scanner) next() (*Message, error) {
+	if err := s.scan(); err != nil {
 		return nil, err
 	}
 	m, err := decode(s.object)
@@ -134,7 +168,8 @@ func (s *scanner) nextIs(c byte) bool {
 
 // readObject reads the rest of an object.
 func (s *scanner) readObject() error {
-	s.object, s.padding = append(s.object[:0], '{'), 0
+	s.object = append(s.object[:0], '{')
+	s.padding, s.dropped = 0, 0
 	open := []map[string]bool{{}} // the keys of each unfinished object
 	var lastString []byte
 	for previous := byte('{'); len(open) > 0; {
@@ -151,9 +186,14 @@ func (s *scanner) readObject() error {
 			s.padding++
 			continue
 		case '"':
+			isBody := len(open) == 1 && previous == ':' && string(lastString) == "body"
+			before := s.size()
 			lastString, err = s.readString()
 			if err != nil {
 				return err
+			}
+			if isBody && s.size()-before-len(`"`) > s.maxBody { // maxText allows for base64
+				return s.tooLarge()
 			}
 		case ':':
 			keys := open[len(open)-1]
@@ -203,7 +243,7 @@ func (s *scanner) readString() ([]byte, error) {
 			return nil, errors.New(`a string does not end on its line; inside a string, write \" for a quote and \n for a line break`)
 		case c == '"' && !escaped:
 			content := s.object[start : len(s.object)-1]
-			if !utf8.Valid(content) {
+			if !s.skims && !utf8.Valid(content) {
 				return nil, errors.New("the text is not UTF-8; save the file as UTF-8")
 			}
 			return content, nil
@@ -213,6 +253,10 @@ func (s *scanner) readString() ([]byte, error) {
 			s.padding++
 		}
 		escaped = c == '\\' && !escaped
+		if s.skims && len(s.object)-start == maxMetadata {
+			s.object = s.object[:start]
+			s.dropped += maxMetadata
+		}
 	}
 }
 
@@ -221,8 +265,8 @@ func (s *scanner) readByte() (byte, error) {
 	if len(s.object) == maxObject {
 		return 0, errors.New("the message exceeds 1 GiB of JSON")
 	}
-	if len(s.object)-s.padding > s.maxText {
-		return 0, fmt.Errorf("%w %d bytes", ErrTooLarge, s.maxBody)
+	if s.size() > s.maxText {
+		return 0, s.tooLarge()
 	}
 	c, err := s.in.ReadByte()
 	if c == 0 && err == nil {
