@@ -509,6 +509,8 @@ func sorted(f amqp.Frame, random bool) amqp.Frame {
 	var start amqp.ConnectionStart
 	if id, args, ok := amqp.CutMethod(f.Payload); ok && f.Type == amqp.FrameMethod && id == start.ID() && start.Decode(args) == nil {
 		if t, err := table.Decode(start.ServerProperties); err == nil {
+			// FireMQ adds this property since 0.4.0. The transcripts of session/amqp check it.
+			t = slices.DeleteFunc(t, func(f table.Field) bool { return f.Name == "max_message_size" })
 			sortTable(t)
 			start.ServerProperties = table.Append(nil, t)
 			mechanisms := slices.Sorted(strings.FieldsSeq(string(start.Mechanisms)))
