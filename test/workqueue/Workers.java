@@ -14,8 +14,9 @@ import org.apache.qpid.jms.JmsConnectionFactory;
 public class Workers {
     public static void main(String[] args) {
         URI broker = URI.create(System.getenv("AMQP_URL"));
+        // With a prefetch of 1, a worker that waits at the gate would buffer the message of another key.
         String url = "failover:(amqp://" + broker.getHost() + ":" + broker.getPort() + ")"
-            + "?failover.maxReconnectDelay=200&jms.prefetchPolicy.all=1";
+            + "?failover.maxReconnectDelay=200&jms.prefetchPolicy.all=0";
         JmsConnectionFactory factory = new JmsConnectionFactory("guest", "guest", url);
         try (JMSContext context = factory.createContext()) {
             for (int i = 0; i < 4 * 30; i++) {
@@ -37,7 +38,9 @@ public class Workers {
                 while (job.endsWith(" 15") && !Files.exists(Path.of(System.getenv("GATE")))) {
                     LockSupport.parkNanos(20_000_000);
                 }
-                LockSupport.parkNanos(ThreadLocalRandom.current().nextLong(10_000_000));
+                // One key is slower, so that it still has work when the others wait at the gate.
+                long extra = job.startsWith("key0") ? 30_000_000 : 0;
+                LockSupport.parkNanos(extra + ThreadLocalRandom.current().nextLong(10_000_000));
                 System.out.println(job);
                 message.acknowledge();
             } catch (JMSException | JMSRuntimeException e) {
