@@ -75,4 +75,6 @@ func (s *session) expectRound(queue, want string) {
 	}
 	must.Succeed(s.t, last.Ack(true))
 	must.Eventually(s.t, "the acknowledgements", func() bool { return strings.Contains(s.get("/queues/%2F/"+queue), `"messages_unacknowledged":0`) })
+	// The connection frees the slots at the end of that turn, and only then reads its next request.
+	must.Get(s.ch.QueueDeclarePassive(queue, true, false, false, false, nil))(s.t)
 }
