@@ -1,15 +1,20 @@
 package crash
 
 import (
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/must"
 )
+
+// groupsRetryDue is about when the fixture's retry ends. The broker has capped its delay at 3,650 days.
+var groupsRetryDue = time.Date(2036, time.December, 31, 6, 42, 0, 0, time.UTC)
 
 // FIREMQ_WRITE_FIXTURES=15 wrote the fixture; see writeSavedAndLogged.
 func TestGroupsFixtureOpensWhole(t *testing.T) {
@@ -25,6 +30,12 @@ func TestGroupsFixtureOpensWhole(t *testing.T) {
 	for _, s := range []*session{original, openSession(t, restored, "--no-expiry")} {
 		for _, queue := range []string{"saved", "logged"} {
 			mentions(t, s.get("/queues/%2F/"+queue), `"max_unacked":10`)
+			if s.brokerTime().After(groupsRetryDue) {
+				s.expectRound(queue, "a1 -1 b1 -2")
+				s.expectRound(queue, "a2 b2")
+				s.expectRound(queue, "a3")
+				continue
+			}
 			s.expectRound(queue, "a1 -1 -2") // b1 waits for its retry
 			s.expectRound(queue, "a2")
 			s.api(200, "POST", "/queues/%2F/"+queue+"/retries/release", "")
@@ -32,6 +43,15 @@ func TestGroupsFixtureOpensWhole(t *testing.T) {
 			s.expectRound(queue, "b2")
 		}
 	}
+}
+
+// brokerTime differs from the test's time if test/clock runs the broker.
+func (s *session) brokerTime() time.Time {
+	request := must.Get(http.NewRequest(http.MethodGet, s.API.URL+"/healthz", nil))(s.t)
+	request.Close = true
+	response := must.Get(http.DefaultClient.Do(request))(s.t)
+	defer response.Body.Close()
+	return must.Get(http.ParseTime(response.Header.Get("Date")))(s.t)
 }
 
 // fillGroups publishes a2 first. It joins its group between a1 and a3.
