@@ -139,6 +139,7 @@ func TestExamples(t *testing.T) {
 func TestEveryExampleRuns(t *testing.T) {
 	known := map[string]bool{"amqp_hello": true, "amqp10_hello": true, "stream_replay": true, "stream_protocol": true}
 	known["mqtt_hello"], known["stomp_hello"] = true, true // test/mqttstomp runs them
+	known["message_groups"] = true                         // test/workqueue runs it with its tutorial
 	for _, tutorial := range tutorials {
 		known[tutorial.name] = true
 	}
