@@ -15,7 +15,9 @@ func TestRandomRestarts(t *testing.T) {
 	b := both(t)
 	for _, batch := range restartBatches(randomRestarts(t, 2*workers, "kill", "clean")) {
 		playBatch(t, b.rabbit, batch, func(t *testing.T, sc *script, fire side, worker int) {
-			must.Get(run(sc, b.rabbit, fire, vhost(worker), vhost(worker), grace))(t).expect(t, nil)
+			r := must.Get(run(sc, b.rabbit, fire, vhost(worker), vhost(worker), grace))(t)
+			removeInheritedCounts(r.rabbit)
+			r.expect(t, nil)
 		})
 	}
 }

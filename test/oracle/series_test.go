@@ -2,6 +2,7 @@ package oracle
 
 import (
 	"path/filepath"
+	"regexp"
 	"strings"
 
 	"github.com/firemq/firemq/broker/policy"
@@ -38,4 +39,16 @@ func (sc *script) withoutInheritedFailure(delivery string) string {
 		return delivery
 	}
 	return strings.Replace(delivery, " redelivered", "", 1)
+}
+
+var failureCounts = regexp.MustCompile(`x-(acquired|delivery)-count=l\d+ `)
+
+// removeInheritedCounts handles the same difference in a quorum queue, which also shows the failures in
+// headers. It takes RabbitMQ's transcript of a script that requeues no dead letter.
+func removeInheritedCounts(transcript []string) {
+	for i, line := range transcript {
+		if series != policy.RabbitMQ42 && strings.Contains(line, "x-death=") {
+			transcript[i] = failureCounts.ReplaceAllString(line, "")
+		}
+	}
 }
