@@ -37,6 +37,8 @@ type cluster struct {
 	dir   string
 	nodes []*node
 	flags []string
+
+	slowDisk string // the name of a node whose fsyncs the test delays
 }
 
 type node struct {
@@ -209,7 +211,7 @@ func (c *cluster) healthy() (nodes []*node) {
 		for _, n := range c.nodes {
 			s := n.status()
 			if !s.Serving || s.Leader != leader || len(s.Nodes) != len(c.nodes) ||
-				slices.ContainsFunc(s.Nodes, func(x status.Node) bool { return !x.Voter() || !x.Reachable || x.Lag > 30 || x.Damaged > 0 }) {
+				slices.ContainsFunc(s.Nodes, func(x status.Node) bool { return !x.Voter() || !x.Reachable || c.lags(x) || x.Damaged > 0 }) {
 				return false
 			}
 			if nodes = append(nodes, n); n.name == leader {
@@ -219,6 +221,14 @@ func (c *cluster) healthy() (nodes []*node) {
 		return true
 	})
 	return nodes
+}
+
+// lags allows for a slow disk, which always lacks the entries that arrive during one fsync.
+func (c *cluster) lags(x status.Node) bool {
+	if x.Name == c.slowDisk {
+		return x.Behind()
+	}
+	return x.Lag > 30
 }
 
 // promote restarts leaders until n leads.

@@ -15,6 +15,7 @@ func TestInteropLeaderWithASlowDiskHandsOver(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "--cluster-preferred-leader=a")
 	slow := c.nodes[0]
+	c.slowDisk = slow.name
 	slow.prefix = []string{
 		must.Get(exec.LookPath("strace"))(t), "--follow-forks", "--seccomp-bpf", "--output=/dev/null",
 		"--trace=fsync,fdatasync", "--inject=fsync,fdatasync:delay_exit=200ms",
