@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"runtime"
 	"runtime/debug"
 	"strings"
 	"syscall"
@@ -49,6 +50,7 @@ type reading struct {
 	Resident         int64 // without mapped files: how much of the program is resident is the kernel's choice
 	Received         int64 // bytes of all connections that are open
 	Memory           broker.Memory
+	FreeHeap         int64 // bytes of free pages that the runtime has not returned; they can be resident
 }
 
 // serveTest runs a broker until its input ends; each line of it asks for a reading.
@@ -88,7 +90,10 @@ func serveTest(dir string) error {
 		for _, c := range s.Broker().Connections() {
 			received += int64(c.Octets().Received)
 		}
-		if err := out.Encode(reading{s.AMQPAddr().String(), s.FireAddr().String(), httpAddr, resident, received, memory}); err != nil {
+		var heap runtime.MemStats
+		runtime.ReadMemStats(&heap)
+		freeHeap := int64(heap.HeapIdle - heap.HeapReleased)
+		if err := out.Encode(reading{s.AMQPAddr().String(), s.FireAddr().String(), httpAddr, resident, received, memory, freeHeap}); err != nil {
 			return err
 		}
 	}
@@ -441,6 +446,8 @@ func TestMemoryIsAccounted(t *testing.T) {
 			b.read()
 			resident, accounted := b.Resident-before.Resident, b.Memory.Sum()-before.Memory.Sum()
 			t.Logf("%.1f MiB resident more, %.1f accounted: %+v", float64(resident)/(1<<20), float64(accounted)/(1<<20), b.Memory)
+			// Even FreeOSMemory sometimes leaves a few MiB of free pages, which hold nothing to account for.
+			resident -= min(b.FreeHeap, max(resident-accounted, 0))
 			most := max(resident/10, 2<<20)
 			if d := accounted - resident; d > most || -d > most {
 				t.Errorf("accounted %+d bytes of %d", d, resident)
