@@ -7,10 +7,6 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
-	"strings"
-
-	"github.com/firemq/firemq/internal/must"
-	"github.com/firemq/firemq/internal/procs"
 )
 
 // levels is what an idle broker holds, by resource.
@@ -70,22 +66,9 @@ func (c *campaign) idleLevels() map[string]levels {
 			idle[role], err = nodes[0].levels()
 			return err
 		})
-		if role != "follower" {
-			idle[role]["goroutines"] += nodes[0].missingWorkers()
-		}
 		c.note("new %s: %v", role, idle[role])
 	}
 	return idle
-}
-
-// missingWorkers returns the number of commit workers that an upgrade adds to a new broker. They start
-// with the broker and follow the number of cores, so no fixed allowance can cover them.
-func (n *node) missingWorkers() int {
-	goroutines := must.Get(n.api().Try("GET", "/api/pprof/goroutine?debug=1", nil))(n.c)
-	if strings.Contains(goroutines, "commit.(*Workers") {
-		return 0
-	}
-	return procs.Workers()
 }
 
 // checkLevels waits until the brokers have released what the cycle's clients and objects needed.

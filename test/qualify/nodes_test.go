@@ -73,6 +73,17 @@ func (c *campaign) startBrokers() {
 	c.healthy()
 }
 
+// startOverWith replaces the brokers with new ones of another binary, on empty disks and an empty bucket.
+func (c *campaign) startOverWith(binary string) {
+	for _, n := range c.allNodes() {
+		n.wipe()
+		n.Options.Binary = binary
+	}
+	c.discard(c.bucket)
+	c.startBucket()
+	c.startBrokers()
+}
+
 func (c *campaign) allNodes() []*node {
 	return append(slices.Clone(c.hosts), c.downstream, c.restored, c.small)
 }

@@ -4,7 +4,6 @@ package qualify
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -70,11 +69,14 @@ func TestQualifyAsRoot(t *testing.T) {
 	seed := seeded.Seed(t)
 	c := &campaign{T: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 0)), began: time.Now()}
 	previous := os.Getenv("FIREMQ_PREVIOUS_BIN")
-	c.createHosts(cmp.Or(previous, brokertest.Binary(t)))
+	c.createHosts(brokertest.Binary(t))
 	c.startBucket()
 	defer c.report()
 	c.startBrokers()
-	idle := c.idleLevels()
+	idle := c.idleLevels() // of this build, because an earlier release runs fewer background tasks
+	if previous != "" {
+		c.startOverWith(previous)
+	}
 
 	for cycle := 1; cycle == 1 || time.Since(c.began) < *duration; cycle++ {
 		c.note("cycle %d", cycle)
