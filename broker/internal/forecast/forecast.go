@@ -35,8 +35,10 @@ type Forecast struct {
 	unblocked map[Source]int                // retained dead letters that a target now accepts
 	queues    map[Source]*Queue
 	order     []*Queue
-	step      int                                  // counts the trims, each of which ends before the next begins
 	reached   map[inventory.Object]map[string]bool // the queues behind an exchange; see Feeds
+
+	step        int   // counts the trims that end before the next begins; see nextStep
+	letterBytes int64 // of the dead letters so far, with letterOverhead
 
 	transfer Transfer         // zero for other actions
 	latest   *message.Message // the message that a guarded transfer is adding
@@ -72,6 +74,7 @@ type outcome struct {
 	growth      int // added, minus those that have left the trial
 	growthBytes int64
 	retained    int // the part of DeadLettered that no target accepts yet
+	unfollowed  int // the part of DeadLettered that also takes a path with unknown effects
 	expiring    int // the part of added that can have a TTL of its own
 	transient   int // the part of added that no longer survives a restart
 }
@@ -134,6 +137,7 @@ func (p *Queue) startTrial() {
 	q := p.q
 	sm := q.LockState()
 	p.trial = sm.NewTrial(p.f.now)
+	p.arrivals.firstSeq = sm.NextSeq()
 	for p.trial.Copy(sm) {
 		q.UnlockState()
 		runtime.Gosched() // lets the queue's clients have the lock
@@ -166,7 +170,7 @@ func (p *Queue) HasRoom(size int) bool {
 
 // Fits reports whether one more message stays in the queue, together with all ready ones.
 func (p *Queue) Fits(size int) bool {
-	return !p.Bounded() || p.settings.Config.MessageTTL != 0 && p.HasRoom(size)
+	return !p.Bounded() || p.settings.Config.MessageTTL != 0 && !p.arrivals.emptied && p.HasRoom(size)
 }
 
 // Displaces returns how many retained oversized messages the queue drops with n more messages.
@@ -229,6 +233,7 @@ func (p *Queue) enqueue(a *message.Attributes, size int, from queue.Source) {
 	default:
 		p.startTrial()
 		p.trial.Publish(a, size, from, p.remove)
+		p.forwardAllIfUnordered()
 	}
 }
 
@@ -237,9 +242,12 @@ func (p *Queue) remove(batch []queue.Dead) {
 	if len(batch) > 1 {
 		runtime.Gosched() // with one P, an event loop would otherwise wait for the preemption
 	}
-	p.growth -= len(batch)
 	for i := range batch {
-		p.growthBytes -= int64(batch[i].Entry.Size)
+		p.arrivals.noteRemoval(&batch[i].Entry)
+		if !p.arrivals.emptied { // otherwise the message may still take its room
+			p.growth--
+			p.growthBytes -= int64(batch[i].Entry.Size)
+		}
 	}
 	if p.settings.DeadLetterExchange == nil {
 		p.Lost[inventory.Ready] += len(batch)
@@ -252,6 +260,9 @@ func (p *Queue) remove(batch []queue.Dead) {
 			p.DeadLettered++
 			if !forwarded {
 				p.retained++
+			}
+			if !certain {
+				p.unfollowed++
 			}
 			continue
 		}
@@ -284,6 +295,7 @@ func (p *Queue) deadLetter(d *queue.Dead) (forwarded, certain bool) {
 		return false, false
 	}
 	defer m.Release()
+	f.letterBytes += int64(d.Entry.Size) + letterOverhead
 	source.Lineage = f.intern(lineage{parent: source.Lineage, via: p, reason: d.Reason})
 	route, err := p.q.RouteDeadLetter(m, d.Reason, p.settings, f.now, f.Keys)
 	if err != nil {
@@ -293,7 +305,7 @@ func (p *Queue) deadLetter(d *queue.Dead) (forwarded, certain bool) {
 	for _, q := range route.Targets {
 		target := f.Of(q)
 		if !target.busy {
-			target.noteArrival(p, len(m.Body()))
+			target.noteArrival(p, m)
 		}
 		p.feedsBounded = p.feedsBounded || target.Bounded() || q.IsLimitedStream()
 		overflow := target.settings.Config.Overflow
@@ -307,8 +319,11 @@ func (p *Queue) deadLetter(d *queue.Dead) (forwarded, certain bool) {
 			target.Inspect(p.q, m, false)
 			target.force(m, source)
 			forwarded = true
-		case overflow == queue.RejectPublishDLX && target.settings.DeadLetterExchange != nil:
-			certain = false
+		default:
+			target.arrivals.noteRefusal(len(route.Targets))
+			if overflow == queue.RejectPublishDLX && target.settings.DeadLetterExchange != nil {
+				certain = false
+			}
 		}
 	}
 	return forwarded, certain

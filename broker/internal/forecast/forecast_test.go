@@ -18,8 +18,9 @@ import (
 	"github.com/firemq/firemq/internal/dedup"
 )
 
-// fake is a queue whose messages have one letter as their body. Its dead-letter exchange is a list of
-// queues, in which "b:xy" receives only the bodies x and y. A message's key lists where it has died.
+// fake is a queue whose messages have one letter as their body, repeated to the queue's "size". Its
+// dead-letter exchange is a list of queues, in which "b:xy" receives only the bodies x and y. A
+// message's key lists where it has died.
 type fake struct {
 	Source // the methods that no test reaches
 
@@ -109,10 +110,12 @@ func topology(text string) map[string]*fake {
 		q := &fake{name: name, all: all, settings: settingsOf(words), bodies: map[queue.Place]string{}}
 		q.sm.Init(q.settings.Config)
 		has, _ := q.settings.User.Definition.Get("has")
-		for i, body := range has.Str {
-			e := queue.Entry{Seq: uint64(i + 1), Pos: uint64(i + 1), Journaled: true, Size: 1}
+		size, _ := q.settings.User.Definition.Get("size")
+		for i, letter := range has.Str {
+			body := strings.Repeat(string(letter), max(int(size.Num), 1))
+			e := queue.Entry{Seq: uint64(i + 1), Pos: uint64(i + 1), Journaled: true, Size: uint32(len(body))}
 			q.sm.Restore(e)
-			q.bodies[q.sm.PlaceOf(&e, false)] = string(body)
+			q.bodies[q.sm.PlaceOf(&e, false)] = body
 		}
 		q.sm.Restored()
 		if limit, ok := q.settings.User.Definition.Get("stream"); ok {
@@ -226,6 +229,12 @@ func TestGuardedTransferStopsBeforeALoss(t *testing.T) {
 		{"a max=1 dlx=b; b max=1 dlx=c; c max=1", 3, "a forwards 2, b forwards 1"},
 		{"a max=1 dlx=b; b max=1 dlx=a", 2, "a forwards 1"},
 		{"a max=1 dlx=b; b stream=4", 3, "a forwards 2"}, // each dead letter also takes a chunk
+		{"a max=1 dlx=b,c; b max=0 overflow=reject-publish-dlx dlx=d; c; d max=0", 1, ""},
+		// c keeps either u or v, and only u has a target.
+		{"a max=0 dlx=b,c; b has=u max=1 dlx=c; c max=1 dlx=d:u; d", 0, ""},
+		{"a max=0 dlx=b,c; b has=u max=1 dlx=c; c max=1 dlx=d; d", 5, "a forwards 5, b forwards 5, c forwards 10"},
+		// c accepts either u or v, and only v has a second target.
+		{"a max=0 dlx=b,c; b has=u max=1 dlx=c; c max=1 overflow=reject-publish", 0, ""},
 	} {
 		f, moved := move(topology("from has=vwxyz; " + c.queues))
 		if got := summary(f); moved != c.moved || got != c.want {

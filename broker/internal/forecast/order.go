@@ -2,49 +2,159 @@ package forecast
 
 import (
 	"github.com/firemq/firemq/broker/internal/inventory"
+	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 )
 
 // If the dead letters of one step reach a queue over several paths, disk reads decide their order.
-// The order decides how many messages of different sizes a byte limit keeps.
+// The order decides which messages a full queue removes or refuses. A forecast runs one order, and
+// this file extends its result to an upper bound for all orders.
 
-// arrivalOrder records the paths into a queue.
+// The trims of a policy change wait for each other only until a deadline. A forecast relies on that
+// order for maxOrderedBytes of dead letters, which a disk reads in a small part of the time.
+const (
+	maxOrderedBytes = 64 << 20
+	letterOverhead  = 1 << 10 // the work for a dead letter besides its body, in bytes
+)
+
+// arrivalOrder records the paths into a queue, and what the queue has done with their messages.
 type arrivalOrder struct {
 	offered int    // messages, including those that the queue refuses
 	largest int    // body among them, in bytes
 	feeder  *Queue // of the latest one; nil for a transfer
 	step    int    // Forecast.step at that time
 	unknown bool
+	relays  bool // it has received dead letters
+
+	priority        int  // of the latest one; -1 if it has none
+	mixedPriorities bool // and the queue sorts by them
+
+	firstSeq       uint64 // of the arrivals in the trial
+	removed        int    // messages that have left the trial
+	largestRemoved int
+	removedArrival bool
+	emptied        bool // see forwardAllIfUnordered
+
+	refused       int
+	refusedShared int // the part of refused that had further targets
+}
+
+// nextStep begins a trim.
+func (f *Forecast) nextStep() {
+	if f.letterBytes < maxOrderedBytes {
+		f.step++
+	}
 }
 
 // noteArrival records a message that reaches the queue. feeder is nil if a transfer adds it.
-func (p *Queue) noteArrival(feeder *Queue, size int) {
-	o := &p.arrivals
+func (p *Queue) noteArrival(feeder *Queue, m *message.Message) {
+	cfg, o := &p.settings.Config, &p.arrivals
+	priority := -1
+	if m.HasPriority() && (cfg.Quorum || cfg.MaxPriority != queue.None) {
+		priority = int(m.Priority)
+	}
+	o.mixedPriorities = o.mixedPriorities || o.offered > 0 && o.priority != priority
 	merges := o.offered > 0 && o.step == p.f.step && o.feeder != feeder
-	o.unknown = o.unknown || merges || feeder != nil && feeder.arrivals.unknown
-	o.feeder, o.step = feeder, p.f.step
+	o.unknown = o.unknown || merges || feeder != nil && feeder.forwardsUnordered()
+	o.relays = o.relays || feeder != nil
+	o.feeder, o.step, o.priority = feeder, p.f.step, priority
 	o.offered++
-	o.largest = max(o.largest, size)
+	o.largest = max(o.largest, len(m.Body()))
 }
 
-// assumeWorstOrder adds the loss for the case that the largest arrivals fill the byte limit.
+// forwardsUnordered reports whether the order of the queue's dead letters is unknown. Several goroutines
+// can forward those of a relay, so a few can overtake others. A guard must allow for that. A preview
+// keeps the exact count of the usual order, and reports the queue's messages as at risk.
+func (p *Queue) forwardsUnordered() bool {
+	return p.arrivals.unknown || p.arrivals.relays && p.f.Guarded()
+}
+
+func (o *arrivalOrder) noteRemoval(e *queue.Entry) {
+	o.removed++
+	o.largestRemoved = max(o.largestRemoved, int(e.Size))
+	o.removedArrival = o.removedArrival || e.Seq >= o.firstSeq
+}
+
+func (o *arrivalOrder) noteRefusal(targets int) {
+	o.refused++
+	if targets > 1 {
+		o.refusedShared++
+	}
+}
+
+// decidesRemovals reports whether another order can remove other messages. Arrivals of one priority
+// that all stay push out the same messages in any order.
+func (o *arrivalOrder) decidesRemovals() bool {
+	return o.unknown && (o.removedArrival || o.mixedPriorities && o.removed > 0)
+}
+
+// emptyTrial passes all messages of the trial to dead.
+func (p *Queue) emptyTrial(dead func([]queue.Dead)) {
+	cfg := p.settings.Config
+	cfg.Overflow, cfg.MaxLength = queue.DropHead, 0
+	p.trial.Reconfigure(cfg, dead)
+}
+
+// forwardAllIfUnordered dead-letters every message of the trial if any of them could leave the queue.
+// The targets then receive everything that they can receive in any order.
+func (p *Queue) forwardAllIfUnordered() {
+	o := &p.arrivals
+	if o.decidesRemovals() && p.settings.DeadLetterExchange != nil && p.settings.Config.Overflow == queue.DropHead {
+		o.emptied = true
+		p.emptyTrial(p.remove)
+	}
+}
+
+// unorderedRefusals counts the refusals that can hit another message in another order.
+func (p *Queue) unorderedRefusals() int {
+	if !p.arrivals.unknown || p.added == 0 {
+		return 0
+	}
+	return p.arrivals.refused
+}
+
+// assumeWorstOrder adds the further loss of the worst order. The trial is unusable afterwards.
 func (p *Queue) assumeWorstOrder() {
-	cfg, o := &p.settings.Config, &p.arrivals
-	if !o.unknown || o.largest == 0 || cfg.MaxBytes == queue.None || !p.Bounded() || p.f.Guarded() {
-		return
-	}
-	kept, room := p.growth, p.growthBytes
-	if cfg.Overflow == queue.DropHead {
-		if p.Lost[inventory.Ready] == 0 && !p.feedsBounded { // its excess is safe in any order
-			return
-		}
-		kept += p.q.Contents().Messages[inventory.Ready]
-		room = cfg.MaxBytes
-	}
-	further := kept - int(room/int64(o.largest))
-	if kept >= o.offered || further <= 0 {
-		return
+	further := 0
+	switch {
+	case p.f.Guarded(): // it has stopped before a loss in any order
+	case p.unorderedRefusals() > 0:
+		further = p.furtherRefusals()
+	case p.arrivals.decidesRemovals() && p.settings.DeadLetterExchange == nil:
+		further = p.furtherDrops()
 	}
 	p.Lost[inventory.Ready] += further
-	p.Note("The loss can be smaller, because it depends on the order in which messages arrive over several paths.")
+	if further > 0 || p.arrivals.emptied && p.DeadLettered+p.Lost.Total() > 0 {
+		p.Note("The numbers can be smaller, because they depend on the order in which messages arrive over several paths.")
+	}
+}
+
+// furtherRefusals assumes that the largest arrivals take the room, and that the refused messages have
+// no other target.
+func (p *Queue) furtherRefusals() int {
+	o := &p.arrivals
+	fewest := p.added
+	if p.settings.Config.MaxBytes != queue.None && o.largest > 0 {
+		fewest = int(max(p.growthBytes, 0) / int64(o.largest))
+	}
+	return min(p.added, p.added-fewest+o.refusedShared)
+}
+
+// furtherDrops assumes that the largest messages that can stay fill the byte limit.
+func (p *Queue) furtherDrops() int {
+	limit, o := p.settings.Config.MaxBytes, &p.arrivals
+	if limit == queue.None {
+		return 0
+	}
+	kept, largest := 0, max(o.largest, 1)
+	if o.mixedPriorities {
+		largest = max(largest, o.largestRemoved)
+	}
+	p.emptyTrial(func(batch []queue.Dead) {
+		kept += len(batch)
+		for i := range batch {
+			largest = max(largest, int(batch[i].Entry.Size))
+		}
+	})
+	return max(kept-int(limit/int64(largest)), 0)
 }

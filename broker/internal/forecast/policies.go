@@ -65,9 +65,10 @@ func (p *Queue) reconfigure(old *catalog.Effective, feeders func() []Source) {
 		return
 	}
 	if p.f.untrimmed[q] {
-		p.f.step++
+		p.f.nextStep()
 		p.startTrial()
 		p.trial.Reconfigure(s.Config, p.remove)
+		p.forwardAllIfUnordered()
 	}
 	// Retained dead letters get one last attempt under the new settings.
 	switch n := held[inventory.DeadLetters]; {

@@ -34,7 +34,7 @@ func (f *Forecast) Guarded() bool { return f.transfer.Guard != nil }
 func (p *Queue) AddWithDrops(m *message.Message, place queue.Place) int {
 	dropped := func() int { return p.Lost.Total() + p.DeadLettered + p.Displaces(0, 0) }
 	before := dropped()
-	p.noteArrival(nil, len(m.Body()))
+	p.noteArrival(nil, m)
 	p.force(m, p.f.sourceOf(place))
 	return dropped() - before
 }
@@ -97,6 +97,7 @@ func (f *Forecast) addToAll(m *message.Message, place queue.Place, to []*Queue) 
 		if p.Kind == inventory.Stream { // the transfer has charged its room
 			p.Add(len(m.Body()))
 		} else {
+			p.noteArrival(nil, m)
 			p.force(m, f.sourceOf(place))
 		}
 	}
@@ -115,10 +116,11 @@ func (f *Forecast) lacksTarget(p *Queue) bool {
 	return !p.hasTarget
 }
 
-// losses counts the messages that have left any queue without reaching another.
+// losses counts the messages that have left any queue without reaching another, and the events that
+// may have that effect.
 func (f *Forecast) losses() (n int) {
 	for _, p := range f.order {
-		n += p.Lost.Total() + p.retained + p.Displaces(0, 0)
+		n += p.Lost.Total() + p.retained + p.Displaces(0, 0) + p.unfollowed + p.unorderedRefusals()
 	}
 	return n
 }
