@@ -78,6 +78,31 @@ func TestCopyMustFreeMoreThanItWrites(t *testing.T) {
 	}
 }
 
+// A copy follows the last summary, and the next summary starts a new segment. On a full disk, copying
+// the sealed one would repeat that for ever.
+func TestSummaryAloneCausesNoCopy(t *testing.T) {
+	const percent = segment / 100
+	full := Conditions{SegmentBytes: segment, SummaryBytes: 55 * percent}
+	for _, c := range []struct {
+		name          string
+		states, waste int64 // percent of a segment
+		copied        bool
+	}{
+		{"an unused end", 0, 0, false},
+		{"states", 10, 0, false},
+		{"settled messages", 10, 10, true},
+	} {
+		usage := sealed(15)
+		usage[0].Records = usage[0].Live + full.SummaryBytes + (c.states+c.waste)*percent
+		p := after(2, usage)
+		plan := p.Choose(usage, full)
+		p.Measured(usage[0], usage[0], c.states*percent)
+		if copied := len(plan.Segments) > 0 && p.Confirms(plan, usage[0], full); copied != c.copied {
+			t.Errorf("%s: copied is %t", c.name, copied)
+		}
+	}
+}
+
 func TestUnusedEndsAreTrimmedWhenIdleOrShortOfSpace(t *testing.T) {
 	usage := sealed(100, 60, 0)
 	usage[1].Records, usage[2].Records = usage[1].Live, segment/2

@@ -55,7 +55,9 @@ func (c Conditions) Tight() bool { return c.Free < 3*c.SegmentBytes }
 type Plan struct {
 	Segments []uint64
 	Urgent   bool // the copying must not yield to commits
-	Reclaims bool // the purpose is to free space, so each segment must pass Policy.Gains
+	Reclaims bool // the purpose is to free space, so each segment must pass Policy.Confirms
+
+	surplus int64 // bytes by which the waste of all candidates exceeds the summary, on a tight disk
 }
 
 // backoff makes an operation rare that does not achieve its purpose.
@@ -199,6 +201,15 @@ func (p *Policy) Gains(u journal.SegmentUsage, c Conditions) bool {
 	return freed-written >= freed/minGainShare
 }
 
+// Confirms reports whether a segment of a plan is still worth a copy after its measurement, which
+// first reveals the states that the copy writes again.
+func (p *Policy) Confirms(plan Plan, u journal.SegmentUsage, c Conditions) bool {
+	if !plan.Reclaims {
+		return true
+	}
+	return p.Gains(u, c) && (!c.Tight() || p.history(u.Number).stateBytes < plan.surplus)
+}
+
 // Trims returns the segments whose unused end should be truncated now. That is much cheaper than a
 // copy, but the journal cannot reuse a short file, so it waits for a reason.
 func (p *Policy) Trims(usage []journal.SegmentUsage, c Conditions) (numbers []uint64) {
@@ -278,11 +289,13 @@ func reduceWaste(list []candidate, sum totals, c Conditions) Plan {
 		}
 		return short || x.Live <= x.Disk-x.Disk/4
 	})
-	var gain int64
+	// On a tight disk, the waste may be just the last summary, and a copy would lead to the same layout.
+	// That includes the unused end, which the next summary did not fit into. Trims frees it.
+	surplus := -(c.SummaryBytes + c.SummaryBytes/8)
 	for _, x := range worthwhile {
-		gain += x.Disk - x.Live
+		surplus += x.Records - x.Live
 	}
-	if c.Tight() && gain <= c.SummaryBytes+c.SummaryBytes/8 { // the waste may be just the last summary
+	if c.Tight() && surplus <= 0 {
 		return Plan{}
 	}
 	// A dense segment is expensive, so it is not copied just to fill the plan.
@@ -293,7 +306,7 @@ func reduceWaste(list []candidate, sum totals, c Conditions) Plan {
 		}
 		excess -= x.Disk - x.Live
 	}
-	return Plan{Segments: fill(worthwhile, c), Urgent: urgent, Reclaims: true}
+	return Plan{Segments: fill(worthwhile, c), Urgent: urgent, Reclaims: true, surplus: surplus}
 }
 
 func filter(list []candidate, match func(candidate) bool) (matching []candidate) {

@@ -69,7 +69,7 @@ func (r *copyRound) add(number uint64, plan reclaim.Plan) error {
 	switch {
 	case err != nil || len(m.survivors) == 0:
 	case m.after.Live > m.before.Live+max(m.before.Live/8, r.j.SegmentBytes()/minCopyShare):
-	case plan.Reclaims && !c.policy.Gains(m.after, c.conditions):
+	case !c.policy.Confirms(plan, m.after, c.conditions):
 	case r.bytes == 0 || r.bytes+m.bytes <= r.j.CopyCapacity():
 		r.survivors = append(r.survivors, m.survivors...)
 		r.bytes += m.bytes
