@@ -23,6 +23,7 @@ func TestCommandsPrintWhatThePagesShow(t *testing.T) {
 		"docs/retries.md":     {},
 		"docs/sharing.md":     {"", "## See the usage"},
 		"docs/trash.md":       {},
+		"docs/tutorials.md":   {"## 3. Publish/subscribe", "## 6. RPC"},
 		"docs/undo.md":        {},
 		"docs/work-queues.md": {"", "## Find a blocked group"},
 	} {
