@@ -8,14 +8,15 @@ import (
 )
 
 // Preallocate gives an empty file size bytes of disk space without writing them. It returns
-// errors.ErrUnsupported if the file or its file system cannot do that.
+// errors.ErrUnsupported after any failure but a lack of space, because file systems and sandboxes
+// refuse the call with many codes. The caller then writes zeros, which reports a failing disk.
 func Preallocate(f File, size int64) error {
 	file, ok := f.(osFile)
 	if !ok {
 		return errors.ErrUnsupported
 	}
 	err := unix.Fallocate(int(file.Fd()), 0, 0, size)
-	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.EINTR) {
+	if err != nil && !Full(err) {
 		return errors.ErrUnsupported
 	}
 	return os.NewSyscallError("fallocate", err)

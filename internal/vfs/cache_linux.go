@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"os"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -37,3 +38,7 @@ func Prefetch(m []byte) {
 		_ = unix.Madvise(m[:min(len(m), step)], unix.MADV_WILLNEED)
 	}
 }
+
+// dropCache discards the clean pages, and leaves the dirty ones to the next fsync. The call fails only
+// if a sandbox refuses it.
+func dropCache(f *os.File) { _ = unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) }

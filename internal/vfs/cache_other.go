@@ -2,6 +2,8 @@
 
 package vfs
 
+import "os"
+
 // ReportsCachedPages is whether CachedPages works on this platform.
 const ReportsCachedPages = false
 
@@ -13,3 +15,6 @@ func DisableReadAhead([]byte) {}
 
 // Prefetch does nothing on this platform.
 func Prefetch([]byte) {}
+
+// dropCache does nothing, because only Linux is known to keep a page that it failed to write as clean.
+func dropCache(*os.File) {}

@@ -1,7 +1,9 @@
 package vfs
 
 import (
+	"errors"
 	"io"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -45,8 +47,21 @@ type Short struct {
 func (s *Short) Error() string { return "short write: " + s.Err.Error() }
 func (s *Short) Unwrap() error { return s.Err }
 
+// Torn is an error for OpSync on a Mem: the seed decides which sectors reach the disk, and then the
+// sync fails with Err.
+type Torn struct {
+	Seed uint64
+	Err  syscall.Errno
+}
+
+func (t *Torn) Error() string { return "torn sync: " + t.Err.Error() }
+func (t *Torn) Unwrap() error { return t.Err }
+
 // Faults is an FS whose operations may fail: Check is asked before each, from the goroutine
 // that does it, and its error is the operation's.
+//
+// If a Sync on a Mem fails with a syscall.Errno, the unsynced bytes stay readable but never reach the
+// disk, as on Linux. Any other error stands for the end of the process, and leaves them unsynced.
 type Faults struct {
 	FS
 	Check func(Op) error
@@ -148,10 +163,25 @@ func (f *faultFile) Truncate(size int64) error {
 }
 
 func (f *faultFile) Sync() error {
-	if err := f.check(Op{Kind: OpSync, Name: f.name}); err != nil {
-		return err
+	err := f.check(Op{Kind: OpSync, Name: f.name})
+	if err == nil {
+		return f.File.Sync()
 	}
-	return f.File.Sync()
+	if _, fromDisk := errors.AsType[syscall.Errno](err); fromDisk {
+		written := func() bool { return false }
+		if torn, ok := errors.AsType[*Torn](err); ok {
+			rng := rand.New(rand.NewPCG(torn.Seed, 0))
+			written = func() bool { return rng.IntN(2) == 0 }
+		}
+		f.failSync(written)
+	}
+	return err
+}
+
+func (f *faultFile) failSync(written func() bool) {
+	if inner, ok := f.File.(interface{ failSync(func() bool) }); ok {
+		inner.failSync(written)
+	}
 }
 
 // Fail gives a Check that fails the nth operation of the kind, counted from 1, with err.
@@ -164,6 +194,35 @@ func Fail(kind Kind, nth int64, err error) func(Op) error {
 		return nil
 	}
 }
+
+// DiskError is a Check that fails the Nth write or sync with EIO, counted from 1. A test that raises
+// N until Happened is false has failed each of them in turn. The seed decides how much of the
+// operation reaches the disk.
+type DiskError struct {
+	N    int64
+	Seed uint64
+
+	seen atomic.Int64
+}
+
+func (d *DiskError) Check(o Op) error {
+	if o.Kind != OpWrite && o.Kind != OpSync && o.Kind != OpSyncDir || d.seen.Add(1) != d.N {
+		return nil
+	}
+	rng := rand.New(rand.NewPCG(d.Seed, uint64(d.N)))
+	switch {
+	case o.Kind == OpWrite:
+		// The kernel copies whole pages, so a write never ends within a sector.
+		end := (o.Off + rng.Int64N(int64(o.Len)+1)) &^ (sector - 1)
+		return &Short{N: int(max(0, end-o.Off)), Err: syscall.EIO}
+	case o.Kind == OpSync && rng.IntN(2) == 0:
+		return &Torn{Seed: rng.Uint64(), Err: syscall.EIO}
+	}
+	return syscall.EIO
+}
+
+// Happened reports whether the Nth operation was reached.
+func (d *DiskError) Happened() bool { return d.seen.Load() >= d.N }
 
 // Space is a Check for a disk with a limited room: every byte written takes some (an overwrite
 // as well), and a write that needs more than there is ends short with ENOSPC.

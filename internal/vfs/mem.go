@@ -48,7 +48,7 @@ func (op dirOp) apply(names map[string]*memNode) {
 type memNode struct {
 	data   sparse
 	safe   sparse
-	writes []memWrite // what leads from safe to data, in order
+	writes []memWrite // what leads from safe to data, in order, except for what a failed Sync has lost
 }
 
 // memWrite is one WriteAt, or a Truncate to off when data is empty.
@@ -319,15 +319,49 @@ func (f *memFile) Sync() error {
 	if err := f.use("sync"); err != nil {
 		return err
 	}
-	for _, w := range f.n.writes {
-		if w.data.size == 0 {
-			f.n.safe.truncate(w.off)
-		} else {
-			f.n.safe.writeAt(w.data, w.off)
-		}
-	}
+	f.n.applyWrites(&f.n.safe)
 	f.n.writes = nil
 	return nil
+}
+
+func (n *memNode) applyWrites(content *sparse) {
+	for _, w := range n.writes {
+		if w.data.size == 0 {
+			content.truncate(w.off)
+		} else {
+			content.writeAt(w.data, w.off)
+		}
+	}
+}
+
+// failSync does what Linux does when a Sync fails. The unsynced bytes stay readable until a crash, and
+// no later Sync writes them. Only the sectors for which written returns true have reached the disk.
+// The file's length is metadata, which the next Sync still makes durable.
+func (f *memFile) failSync(written func() bool) {
+	f.m.mu.Lock()
+	defer f.m.mu.Unlock()
+	n := f.n
+	var kept []memWrite
+	for _, w := range n.writes {
+		if w.data.size == 0 {
+			kept = append(kept, w)
+		}
+		for done := int64(0); done < w.data.size; {
+			piece := min(sector-(w.off+done)%sector, w.data.size-done)
+			if written() {
+				kept = append(kept, memWrite{w.off + done, w.data.slice(done, done+piece)})
+			}
+			done += piece
+		}
+	}
+	n.writes = append(kept, memWrite{off: n.data.size})
+}
+
+func (f *memFile) dropCache() {
+	f.m.mu.Lock()
+	defer f.m.mu.Unlock()
+	f.n.data = f.n.safe.clone()
+	f.n.applyWrites(&f.n.data)
 }
 
 func (f *memFile) Size() (int64, error) {

@@ -59,7 +59,11 @@ func (o OS) MakeDir(dir string) error {
 	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
 		return err
 	}
-	return o.SyncDir(parent)
+	err := o.SyncDir(parent)
+	if err != nil {
+		os.Remove(dir) // or the next call would take it for durable
+	}
+	return err
 }
 
 func (OS) SyncDir(dir string) error { return syncDir(dir) }

@@ -42,12 +42,17 @@ func AwaitWriteback(f File, from, to int64) error {
 	if !ok || to <= from {
 		return nil
 	}
-	switch err := unix.SyncFileRange(int(file.Fd()), from, to-from, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT); err {
-	case unix.ENOSYS, unix.EPERM, unix.EINVAL, unix.EOPNOTSUPP, unix.EINTR:
-		return nil // a sandbox can refuse the call, and Sync then writes the pages
-	default:
-		return os.NewSyscallError("sync_file_range", err)
+	err := unix.SyncFileRange(int(file.Fd()), from, to-from, unix.SYNC_FILE_RANGE_WRITE_AND_WAIT)
+	if err == nil || err == unix.EINTR {
+		return nil
 	}
+	// A sandbox can refuse the call with any code, and Sync then writes the pages. Without flags the
+	// call does no I/O, so only a refusal fails again.
+	refusal := unix.SyncFileRange(int(file.Fd()), from, to-from, 0)
+	if refusal != nil && refusal != unix.EBADF {
+		return nil
+	}
+	return os.NewSyscallError("sync_file_range", err)
 }
 
 func unwrap(f File) (osFile, bool) {

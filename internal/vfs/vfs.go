@@ -46,13 +46,14 @@ type File interface {
 	io.WriterAt
 	io.Closer
 	// Sync makes the file's bytes and its length safe. After an error nothing is known of what
-	// was written since the last success, and a later success does not say anything about it.
+	// was written since the last success, and a later success does not say anything about it,
+	// not even in another process; see Rewrite.
 	Sync() error
 	Size() (int64, error)
 	Truncate(size int64) error
 	// Map maps the first n bytes for reading; it outlives Close and ends with FS.Unmap. Touching
 	// a page past the end of the file, or one that the disk fails to read, is a memory fault.
-	// errors.ErrUnsupported: read with ReadAt instead.
+	// After any error, read with ReadAt instead.
 	Map(n int64) ([]byte, error)
 }
 
