@@ -11,6 +11,7 @@
 //	release.go, keep.go         the keeper frees or reuses a segment without live records
 //	copysegment.go, trim.go     compaction copies it out of a sparse segment, or truncates the file
 //	recover.go, checkpoint.go   Open replays it, unless a checkpoint covers it
+//	secure.go                   Open first writes it again if its commit was the last one
 //
 // # Contract
 //

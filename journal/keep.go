@@ -115,22 +115,28 @@ func (j *Journal) free(s *segment) error {
 	spare = spare || next != nil && !next.exists.Load() // reuse costs less than filling a new file
 	var err error
 	whole := j.replica == nil && j.reusable(s) && s.end <= s.segSize && (!s.grows || nearlyFull(s.end, s.segSize))
+	var reusedAs string
+	var reused *atomic.Bool
 	switch {
 	case whole && !j.hasSpare.Load() && spare:
-		if err = j.o.FS.Rename(s.name, j.path(spareName)); err == nil {
-			j.hasSpare.Store(true)
-		}
+		reusedAs, reused = spareName, &j.hasSpare
 	case whole && !j.hasReserve.Load():
-		if err = j.o.FS.Rename(s.name, j.path(reserveName)); err == nil {
-			j.hasReserve.Store(true)
-		}
-	default:
+		reusedAs, reused = reserveName, &j.hasReserve
+	}
+	if reused == nil {
 		err = j.o.FS.Remove(s.name)
+	} else {
+		err = j.o.FS.Rename(s.name, j.path(reusedAs))
+		reused.Store(err == nil)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) { // gone already: only the sync had failed
 		return err
 	}
 	if err := j.o.FS.SyncDir(j.o.Dir); err != nil {
+		if reused != nil { // a crash can bring back its old name, so it must not get another header
+			reused.Store(false)
+			j.o.FS.Remove(j.path(reusedAs))
+		}
 		return err
 	}
 	j.mu.Lock()

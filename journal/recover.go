@@ -74,10 +74,13 @@ func (j *Journal) recover(o Options, r Replay) error {
 		return err
 	}
 	if last != nil {
-		defer last.release()
-		if err := j.secure(files[len(files)-1].s); err != nil {
+		defer func() { last.release() }()
+		if err := j.secure(files[len(files)-1].s, last); err != nil {
 			return err
 		}
+	}
+	if err := j.secureNames(); err != nil {
+		return err
 	}
 	cp, proven, err := j.checkpoint(files, last)
 	if err != nil {
@@ -230,26 +233,6 @@ func (j *Journal) dropEmpty(files []file) ([]file, *scan, error) {
 	return nil, nil, nil
 }
 
-// secure syncs the last segment and the folder: a process that was killed may have written a
-// commit and not synced it. It is replayed, so from here on it is a committed one.
-func (j *Journal) secure(s *segment) error {
-	if j.o.NoSync {
-		return nil
-	}
-	f, err := j.o.FS.OpenWrite(s.name)
-	if err != nil {
-		return err
-	}
-	err = f.Sync()
-	if e := f.Close(); err == nil {
-		err = e
-	}
-	if err != nil {
-		return fmt.Errorf("sync %s: %w", s.name, err)
-	}
-	return j.o.FS.SyncDir(j.o.Dir)
-}
-
 // tear notes that n bytes of an unfinished commit were cut off.
 func (j *Journal) tear(s *segment, n int64) {
 	if n > 0 {
@@ -374,28 +357,9 @@ func (j *Journal) replayFile(files []file, sc *scan, last bool, cp *Checkpoint, 
 	if last && j.replica != nil {
 		j.afterReplay(func() error { return j.truncate(s, sc.end) })
 	} else if last && sc.intactEnd > sc.end {
-		j.afterReplay(func() error { return j.erase(s, sc.end, sc.intactEnd) })
+		j.afterReplay(func() error { return j.erase(s, sc) })
 	}
 	return nil
-}
-
-// erase zeroes whole records of an unfinished commit, which would come back to life once new
-// records reach up to them.
-func (j *Journal) erase(s *segment, from, to int64) error {
-	f, err := j.o.FS.OpenWrite(s.name)
-	if err != nil {
-		return err
-	}
-	for ; from < to && err == nil; from += int64(len(zeros)) {
-		_, err = f.WriteAt(zeros[:min(int64(len(zeros)), to-from)], from)
-	}
-	if err == nil {
-		err = f.Sync()
-	}
-	if e := f.Close(); err == nil {
-		err = e
-	}
-	return err
 }
 
 // replayRuns gives r the intact records from file offset from on.
@@ -628,6 +592,8 @@ type scan struct {
 	gaps      []gap  // what lies between two runs
 	end       int64  // of the last intact record
 	intactEnd int64  // as end, before cut
+	lastStart int64  // of the record that ends at intactEnd
+	headsEnd  int64  // of the last valid head, even of a broken record
 	batch     int64  // all before this offset was committed: a later commit followed
 	broken    int64  // bytes behind end that records were begun in
 	records   int64
@@ -645,33 +611,41 @@ type gap struct {
 
 // scan reads and verifies a whole segment.
 func (s *segment) scan() (*scan, error) {
+	sc := &scan{}
+	if err := sc.load(s); err != nil {
+		return nil, err
+	}
+	if err := guard(func() error { sc.read(s.epoch, s.base); return nil }); err != nil {
+		sc.release()
+		return nil, fmt.Errorf("read %s: %w", s.name, err)
+	}
+	return sc, nil
+}
+
+// load sets data and release. Mapping only saves a copy, so the file is read after any failure of it.
+func (sc *scan) load(s *segment) error {
+	sc.data = nil
+	sc.release = func() {}
 	f, err := s.fs.Open(s.name)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer f.Close()
 	size, err := f.Size()
 	if err != nil {
-		return nil, err
+		return err
 	}
-	release := func() {}
-	data, err := f.Map(size)
-	if err == nil {
-		release = func() { s.fs.Unmap(data) }
-		vfs.Populate(data)
-	} else if errors.Is(err, errors.ErrUnsupported) {
-		data = make([]byte, size)
-		err = vfs.ReadFull(f, data, 0)
+	if mapped, err := f.Map(size); err == nil {
+		vfs.Populate(mapped)
+		sc.data = mapped
+		sc.release = func() { s.fs.Unmap(mapped) }
+		return nil
 	}
-	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", s.name, err)
+	sc.data = make([]byte, size)
+	if err := vfs.ReadFull(f, sc.data, 0); err != nil {
+		return fmt.Errorf("read %s: %w", s.name, err)
 	}
-	sc := &scan{data: data, release: release}
-	if err := guard(func() error { sc.read(s.epoch, s.base); return nil }); err != nil {
-		release()
-		return nil, fmt.Errorf("read %s: %w", s.name, err)
-	}
-	return sc, nil
+	return nil
 }
 
 // read finds the intact records. Where there is none it looks for the next one: at each aligned
@@ -683,6 +657,9 @@ func (sc *scan) read(epoch uint64, base Position) {
 	reason := ""
 	for off+recordHead <= int64(len(b)) && !sc.sealed {
 		h, ok := parseHead(b[off:], off, epoch, base+uint64(off))
+		if ok {
+			sc.headsEnd = off + recordHead
+		}
 		if ok && h.intact(b[off:], epoch) {
 			if !h.wellFormed() {
 				sc.newer = off
@@ -692,6 +669,7 @@ func (sc *scan) read(epoch uint64, base Position) {
 				sc.gaps = append(sc.gaps, gap{broken, off, reason})
 				broken, from, sc.broken = -1, off, 0
 			}
+			sc.lastStart = off
 			off += padded(h.length)
 			sc.records++
 			sc.batch = max(sc.batch, h.batch)
