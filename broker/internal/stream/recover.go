@@ -4,11 +4,14 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"math"
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/firemq/firemq/internal/vfs"
 )
 
 // The functions in this file and in salvage.go run before Start, on one goroutine. Only Repair
@@ -25,6 +28,8 @@ type repair struct {
 	path   string
 	size   int64
 	remove bool
+	// unproven is the number of bytes before size that no fsync is known to cover. They are intact chunks.
+	unproven int64
 }
 
 // JournalDamaged reports that the journal has lost records at pos, or anywhere if pos is 0.
@@ -263,16 +268,13 @@ func (l *Log) resume(j *replayed) {
 }
 
 // Repair removes what was written without being committed. For a stream that was recovered from
-// its files, it also fsyncs what a killed process left in the page cache, because consumers will
-// see it and duplicates of it will be confirmed.
+// its files, it also writes again what an earlier process may have left only in the page cache,
+// because consumers will see it and duplicates of it will be confirmed.
 func (s *Set) Repair() error {
 	if s.o.Tier != nil {
 		if err := s.o.Tier.Index.Repair(); err != nil {
 			return fmt.Errorf("recover the index of offloaded segments: %w", err)
 		}
-	}
-	if len(s.repairs) == 0 {
-		return nil
 	}
 	err := inParallel(len(s.repairs), func(i int) error {
 		if err := s.repair(s.repairs[i]); err != nil {
@@ -283,12 +285,25 @@ func (s *Set) Repair() error {
 	if err != nil {
 		return err
 	}
-	return s.o.FS.SyncDir(s.o.Dir)
+	// Even without a repair, an earlier process may have renamed a compacted file and not synced that.
+	if err := s.o.FS.SyncDir(s.o.Dir); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 func (s *Set) repair(r repair) error {
 	if r.remove {
 		return s.o.FS.Remove(r.path)
+	}
+	if r.unproven > 0 {
+		from := r.size - r.unproven
+		unchanged := func(content *io.SectionReader) bool {
+			return IntactUpTo(filepath.Base(r.path), content, from) >= r.size
+		}
+		if err := vfs.Rewrite(s.o.FS, r.path, from, r.size, unchanged); err != nil {
+			return err
+		}
 	}
 	f, err := s.o.FS.OpenWrite(r.path)
 	if err != nil {

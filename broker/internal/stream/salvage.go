@@ -64,6 +64,7 @@ func (l *Log) scanSegment(s *segment, expected int64, last bool, r *Recovery) er
 	defer file.release()
 	l.appended = end{next: s.first, timestamp: s.after, lastChunk: max(s.first, 1) - 1}
 	short := s.size < expected
+	proven := expected // all before it was fsynced
 	for pos := int64(0); pos < s.size; {
 		var c Chunk
 		at, err := file.findChunk(pos, &c)
@@ -77,6 +78,7 @@ func (l *Log) scanSegment(s *segment, expected int64, last bool, r *Recovery) er
 			}
 			l.applyTrailer(c.trailer)
 			l.appended.pass(&c.Header)
+			proven = max(proven, c.commit)
 			pos += c.size()
 			continue
 		}
@@ -102,12 +104,17 @@ func (l *Log) scanSegment(s *segment, expected int64, last bool, r *Recovery) er
 			break
 		}
 		r.Damaged, pos = append(r.Damaged, Damage{file.path(), pos, at - pos, corruptChunk}), at
+		proven = max(proven, pos) // or the damage would have counted as a torn write
 	}
 	if last && s.generation > 0 { // a compacted file never grows
 		l.stateSegment = 0
 	}
 	if last || short {
-		l.set.repairs = append(l.set.repairs, repair{path: file.path(), size: s.size})
+		fix := repair{path: file.path(), size: s.size}
+		if last && s.generation == 0 { // a compacted file gets its name after its fsync
+			fix.unproven = max(0, s.size-proven)
+		}
+		l.set.repairs = append(l.set.repairs, fix)
 	}
 	return nil
 }
