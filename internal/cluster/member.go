@@ -104,6 +104,11 @@ func (h home) resume(s stored, cfg coreConfig) (*core, error) {
 	if err := h.fs.MakeDir(h.path(filesDir)); err != nil {
 		return nil, err
 	}
+	// An earlier process may have replaced the state or the identity without syncing that. The log is
+	// about to overwrite the entries that the previous state needs.
+	if err := h.fs.SyncDir(h.path(raftDir)); err != nil {
+		return nil, err
+	}
 	if s.harmless != nil { // the log stays damaged, so the next start needs the same bytes
 		if err := s.disk.store.SyncRestored(); err != nil {
 			return nil, err

@@ -18,6 +18,8 @@ func TestSimulationDetectsMutations(t *testing.T) {
 		{"file sync", "replica/copies.go", "errors.Join(s.syncGradually(h, f), h.Close())", "h.Close()"},
 		{"directory sync", "replica/copies.go", "err := s.fs.SyncDir(s.dir)", "err := error(nil)"},
 		{"log sync", "wal/wal.go", "err := syncFile(l.file)", "err := error(nil)"},
+		{"rewrite of the last batch", "wal/read.go", "c.unproven = slices.Clone(lastBatch)", "_ = lastBatch"},
+		{"sync of the state's name", "member.go", "h.fs.SyncDir(h.path(raftDir))", "error(nil)"},
 		{"vote sync", "ready.go", "if w.MustSync {", "if len(w.Entries) > 0 {"},
 		{"sync before acknowledging", "ready.go", "(isAppend || m.GetType() == pb.MsgHeartbeat)", "(isAppend || m.GetType() == pb.MsgAppResp)"},
 		{"snapshot sync", "ready.go", "err := c.disk.persist(s)", "err := error(nil)"},
@@ -66,7 +68,7 @@ func findViolation(t *testing.T, overlay string) {
 	var out []byte
 	for first := 1; first <= seeds; first += turn {
 		cmd := exec.Command("go", "test", "-vet=off", "-overlay", overlay, "-failfast", "-timeout=0",
-			"-run=^TestSimulation(|OfMembership|OfRollbacks|OfLogDamage|OfPipelines)$", ".")
+			"-run=^TestSimulation(|OfMembership|OfRollbacks|OfLogDamage|OfPipelines|OfDiskErrors|OfRepeatedDiskErrors)$", ".")
 		cmd.Env = append(os.Environ(), fmt.Sprint("FIREMQ_SEED=", first), fmt.Sprint("FIREMQ_SEEDS=", turn))
 		out, _ = cmd.CombinedOutput()
 		if _, finding, found := strings.Cut(string(out), "invariant violated with"); found {

@@ -152,6 +152,9 @@ func copyFrom(name string, w io.Writer) error {
 
 func linkOrCopy(from, to string) error {
 	from, err := filepath.EvalSymlinks(from)
+	if err == nil { // the link would keep a last commit that a failed fsync has left only in the cache
+		err = vfs.DropCacheOf(vfs.OS{}, from)
+	}
 	if err != nil || os.Link(from, to) == nil {
 		return err
 	}

@@ -114,6 +114,7 @@ type simulation struct {
 	injured  *simNode                  // may have damaged files
 	spared   uint64                    // a bit for each kind of fault that this run omits
 	calm     bool                      // no further faults
+	instead  func(*simNode)            // replaces the faults of randomFault, if not nil
 
 	// See TestSimulationOfRollbacks.
 	backup   *diskCopy
@@ -265,6 +266,10 @@ func (s *simulation) isolate(n *simNode) {
 
 // randomFault injects one of the faults of this run. With all of them at once, little would commit.
 func (s *simulation) randomFault(n, other *simNode) {
+	if s.instead != nil {
+		s.instead(n)
+		return
+	}
 	kind := s.rng.IntN(9)
 	switch link := [2]uint64{n.id, other.id}; {
 	case s.spared>>kind&1 != 0:
@@ -300,6 +305,7 @@ func (s *simulation) endFaults() {
 	s.healNetwork()
 	for _, n := range s.nodes {
 		n.fuse, n.filler, n.fillerInodes = 0, 0, 0
+		n.diskError = nil
 	}
 }
 

@@ -37,6 +37,7 @@ type simNode struct {
 	filler               int64             // space that other programs use
 	inodes, fillerInodes int64             // as the previous two; 0 inodes is no limit
 	fuse                 int               // writes until the power fails; 0 is never
+	diskError            *vfs.DiskError    // may be nil
 	copies               map[string][]byte // earlier content of files
 	damagedEntry         uint64            // may have other data in this node's log; its files must not show that
 	limit                atomic.Pointer[capacity]
@@ -57,6 +58,7 @@ type simProcess struct {
 	wasCutOff     bool          // from all members, at some tick
 	core          *core         // nil while an empty or damaged node waits to be admitted
 	stalled       bool          // by a full disk
+	sawDiskError  bool          // and may stop for that reason
 	onOutcome     func(outcome) // of the newest lease's proposals; may be nil
 	checked       uint64        // index up to which the history has seen this node
 	checkpoint    *state        // begun but not written
@@ -110,6 +112,12 @@ func (n *simNode) home() home {
 			return errPower
 		}
 		n.fuse = max(0, n.fuse-1)
+		if n.diskError != nil {
+			if err := n.diskError.Check(op); err != nil {
+				n.sawDiskError = true
+				return err
+			}
+		}
 		if op.Kind == vfs.OpCreate && n.freeInodes() == 0 {
 			if _, err := mem.Open(op.Name); err != nil {
 				return syscall.ENOSPC
@@ -225,6 +233,11 @@ func (s *simulation) survives(n *simNode, err error) bool {
 	if errors.Is(err, errPower) || err != nil && n.fuse == 1 && !vfs.Full(err) {
 		s.events["power loss"]++
 		n.mem, n.fuse = n.mem.Crash(s.rng.Uint64()), 0
+		s.kill(n)
+		return false
+	}
+	if err != nil && n.sawDiskError && !vfs.Full(err) {
+		s.events["disk error"]++
 		s.kill(n)
 		return false
 	}

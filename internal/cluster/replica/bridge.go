@@ -7,6 +7,8 @@ import (
 	"path"
 	"slices"
 	"strings"
+
+	"github.com/firemq/firemq/internal/vfs"
 )
 
 // A node can delete files ahead of its state. If its log then fails to reach their removal, neither
@@ -31,6 +33,9 @@ func (s *Store) Stored() (files []File, err error) {
 			return nil, err
 		}
 		f.Size, err = h.Size()
+		if f.Size > s.copyOf(id).synced { // callers rely on these bytes, whose fsync may have failed
+			vfs.DropCache(h)
+		}
 		h.Close()
 		if err != nil {
 			return nil, err

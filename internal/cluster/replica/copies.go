@@ -110,7 +110,8 @@ func (s *Store) Sync(files []File) error {
 }
 
 // dropUnsynced removes the fetched bytes of a file whose fsync has failed. A transfer that resumes
-// after a restart would find them in the kernel's cache. The log rewrites the applied bytes.
+// after a restart would find them in the kernel's cache. The log rewrites the applied bytes, and a
+// repair that did not reach the disk must show as damage again.
 func (s *Store) dropUnsynced(f File) {
 	applied, _ := s.lookupID(f.ID)
 	keep := max(applied.Size, s.copyOf(f.ID).synced)
@@ -122,6 +123,7 @@ func (s *Store) dropUnsynced(f File) {
 	if size, err := h.Size(); err == nil && size > keep {
 		h.Truncate(keep) // the node is about to stop with the fsync's error
 	}
+	vfs.DropCache(h)
 }
 
 // Collect deletes the files that were removed up to index. current is the list as of that index. It

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"io/fs"
 	"slices"
+
+	"github.com/firemq/firemq/internal/vfs"
 )
 
 // CollectUnsynced is Collect for the files of which no byte was ever synced. Deleting those takes
@@ -29,6 +31,9 @@ func (s *Store) Refill(files []File, scan func(visit func(Entry) error) error) e
 	missing := map[uint64]bool{}
 	incomplete := map[uint64]File{}
 	for _, f := range files {
+		if err := vfs.DropCacheOf(s.fs, s.Path(f)); err != nil {
+			return err
+		}
 		err := s.compare(f)
 		missing[f.ID] = errors.Is(err, fs.ErrNotExist)
 		if err != nil {

@@ -140,6 +140,7 @@ func (s *Store) Patch(f File, ranges []Range, src Source) error {
 		w := &syncingWriter{file: h, offset: r.From}
 		err := src(prefix, r.From, w)
 		if w.syncErr != nil {
+			s.dropUnsynced(f)
 			return s.syncFailed(w.syncErr)
 		}
 		if err != nil {
@@ -183,6 +184,7 @@ func (s *Store) RestoreEntry(index uint64, entry []byte) {
 			continue
 		}
 		if h, err := s.fs.Open(s.Path(File{Stored: name})); err == nil {
+			vfs.DropCache(h) // SyncRestored does not write the bytes of a failed fsync
 			h.ReadAt(op.Data, op.Offset)
 			h.Close()
 		}

@@ -1,11 +1,13 @@
 package replica
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"syscall"
 	"testing"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -56,5 +58,60 @@ func TestFailedFsyncOfARepairKeepsTheDamage(t *testing.T) {
 		if err := store.Repair(f, src); !errors.Is(err, ErrSync) || len(store.Damaged()) != 1 {
 			t.Errorf("the repair returns %v, and leaves %d damaged files", err, len(store.Damaged()))
 		}
+	}
+}
+
+// afterFailedFsync returns a store whose file has the right bytes only in the page cache, because the
+// process that wrote them was killed during its failing fsync.
+func afterFailedFsync(t *testing.T, content []byte) (*Store, *vfs.Mem, File) {
+	mem := vfs.NewMem()
+	f := NewFile(7, "segment")
+	f.Write(content)
+	store := NewStore(mem, "/files", nil)
+	t.Cleanup(store.Close)
+	must.Succeed(t, mem.MakeDir("/files"))
+	h := must.Get((&vfs.Faults{FS: mem, Check: vfs.Fail(vfs.OpSync, 1, syscall.EIO)}).Create(store.Path(f)))(t)
+	must.Get(h.WriteAt(content, 0))(t)
+	if h.Sync() == nil {
+		t.Fatal("the fsync has succeeded")
+	}
+	return store, mem, f
+}
+
+func TestNextProcessDistrustsAFailedFsync(t *testing.T) {
+	content := []byte("a confirmed message")
+	for name, complete := range map[string]func(*Store, File) error{
+		"fetch": func(s *Store, f File) error {
+			err := s.Fetch(f, func(_ File, from int64, w io.Writer) error {
+				_, err := w.Write(content[from:])
+				return err
+			})
+			return errors.Join(err, s.Sync([]File{f}))
+		},
+		"refill": func(s *Store, f File) error {
+			creation := Entry{Index: f.ID, Data: Op{Kind: Create, Name: f.Name, Data: content}.Encode(nil)}
+			return s.Refill([]File{f}, func(visit func(Entry) error) error { return visit(creation) })
+		},
+	} {
+		store, mem, f := afterFailedFsync(t, content)
+		must.Succeed(t, complete(store, f))
+		if stored, _ := vfs.ReadFile(mem.Synced(), store.Path(f), 100); !bytes.Equal(stored, content) {
+			t.Errorf("%s: the disk has %q", name, stored)
+		}
+	}
+}
+
+func TestSalvageDoesNotFindTheBytesOfAFailedFsync(t *testing.T) {
+	content := []byte("a confirmed message")
+	store, _, f := afterFailedFsync(t, content)
+	entry := Op{Kind: Create, Name: f.Name, Data: make([]byte, len(content))}.Encode(nil)
+	store.RestoreEntry(f.ID, entry)
+	if bytes.Contains(entry, content) {
+		t.Error("a log entry was restored from the page cache")
+	}
+	store, _, f = afterFailedFsync(t, content)
+	must.Get(store.Stored())(t)
+	if store.compare(f) == nil {
+		t.Error("a stored file counts as intact")
 	}
 }

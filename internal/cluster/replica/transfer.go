@@ -196,6 +196,9 @@ func (s *Store) remaining(files []File) (ranges []Remainder, _ error) {
 		h, err := s.fs.Open(s.Path(f))
 		if err == nil {
 			r.From, err = h.Size()
+			if r.From > s.copyOf(f.ID).written { // by an earlier process, whose fsync may have failed
+				vfs.DropCache(h)
+			}
 			h.Close()
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {

@@ -36,6 +36,8 @@ type Content struct {
 	unused  []uint64 // numbers of the segments that the base supersedes
 	headers []header // of the other segments
 	end     int      // of the records in the last segment
+	// unproven is the last complete batch, unless the mark shows that it was synced.
+	unproven []byte
 
 	previous Base // the last entry read, even in an incomplete batch
 	suspects []*pb.Entry
@@ -123,10 +125,13 @@ func (c *Content) readSegments(o Options, numbers []uint64) error {
 	if err := c.readHeaders(o, numbers); err != nil {
 		return err
 	}
+	var lastBatch []byte
 	for i := range c.headers {
-		if err := c.readSegment(o, i); err != nil {
+		batch, err := c.readSegment(o, i)
+		if err != nil {
 			return err
 		}
+		lastBatch = batch
 	}
 	b, err := o.readFile(o.path(markFile), markSize)
 	if err != nil {
@@ -140,6 +145,8 @@ func (c *Content) readSegments(o Options, numbers []uint64) error {
 		return damaged("%s is missing", o.segmentPath(synced.segment))
 	case synced.segment == last && synced.end > c.end:
 		return damaged("%s is intact up to offset %d, but was synced up to offset %d", o.segmentPath(last), c.end, synced.end)
+	case synced.segment < last || synced.end < c.end:
+		c.unproven = slices.Clone(lastBatch)
 	}
 	return nil
 }
@@ -171,19 +178,23 @@ func (c *Content) readHeaders(o Options, numbers []uint64) error {
 	return nil
 }
 
-// readSegment adds the complete batches of the segment c.headers[i].
-func (c *Content) readSegment(o Options, i int) error {
+// readSegment adds the complete batches of the segment c.headers[i], and returns the last one.
+func (c *Content) readSegment(o Options, i int) (lastBatch []byte, _ error) {
 	h, path := &c.headers[i], o.segmentPath(c.headers[i].number)
 	file, err := o.readFile(path, math.MaxUint32)
 	if err != nil {
-		return err
+		return nil, err
+	}
+	stored := file
+	if o.Restore != nil { // it changes file
+		stored = slices.Clone(file)
 	}
 	isLast, want := i == len(c.headers)-1, len(file)
 	if !isLast {
 		want = c.headers[i+1].prevEnd
 	}
 	if h.first > max(c.last, c.base.Index)+1 {
-		return damaged("the entries before %s are missing", path)
+		return nil, damaged("the entries before %s are missing", path)
 	}
 	if h.first <= c.lastIndex() {
 		c.Entries = c.Entries[:max(h.first, c.base.Index+1)-c.base.Index-1]
@@ -216,18 +227,19 @@ func (c *Content) readSegment(o Options, i int) error {
 		}
 		for _, e := range batch {
 			if err := c.add(e); err != nil {
-				return err
+				return nil, err
 			}
 		}
+		lastBatch = stored[c.end:pos]
 		c.Hard, c.end, batch = parseHard(r.body), pos, nil
 	}
 	if isLast {
-		return c.checkTail(h, file, path)
+		return lastBatch, c.checkTail(h, file, path)
 	}
 	if c.end != want {
-		return damaged("%s is intact up to offset %d, but was synced up to offset %d", path, c.end, want)
+		return nil, damaged("%s is intact up to offset %d, but was synced up to offset %d", path, c.end, want)
 	}
-	return nil
+	return lastBatch, nil
 }
 
 // checkTail examines the bytes after the last complete batch. A batch is written only when the one

@@ -10,8 +10,10 @@
 package wal
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"math/rand/v2"
 	"slices"
@@ -107,12 +109,7 @@ func Open(o Options, c *Content) (_ *Log, err error) {
 		return nil, err
 	}
 	l := &Log{o: o, segments: c.headers, spares: c.unused, end: c.end, hard: c.Hard, base: c.base.Index, last: c.lastIndex()}
-	// The member is about to acknowledge a batch that a killed process may not have synced.
-	f, err := o.FS.OpenWrite(o.segmentPath(l.synced().segment))
-	if err != nil {
-		return nil, err
-	}
-	if err := errors.Join(syncFile(f), f.Close()); err != nil {
+	if err := c.secure(o, o.segmentPath(l.synced().segment)); err != nil {
 		return nil, err
 	}
 	if l.mark, err = o.FS.OpenWrite(o.path(markFile)); err != nil {
@@ -122,6 +119,17 @@ func Open(o Options, c *Content) (_ *Log, err error) {
 		return nil, errors.Join(err, l.mark.Close())
 	}
 	return l, nil
+}
+
+// secure makes the last batch durable, because the member is about to acknowledge it. An earlier
+// process may have been killed before its fsync, or that fsync may have failed.
+func (c *Content) secure(o Options, path string) error {
+	from := int64(c.end - len(c.unproven))
+	unchanged := func(content *io.SectionReader) bool {
+		stored := make([]byte, len(c.unproven))
+		return vfs.ReadFull(content, stored, from) == nil && bytes.Equal(stored, c.unproven)
+	}
+	return vfs.Rewrite(o.FS, path, from, int64(c.end), unchanged)
 }
 
 // syncFile hides the kind of error, because a failed fsync must never be retried.
