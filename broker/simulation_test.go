@@ -121,6 +121,8 @@ type simulation struct {
 	faults *vfs.Faults
 	fault  atomic.Pointer[func(vfs.Op) error]
 	failed atomic.Bool
+	// oneFault keeps random steps from replacing fault.
+	oneFault bool
 
 	readFault atomic.Pointer[func(vfs.Op) error]
 	injected  atomic.Int64     // read errors so far
@@ -173,7 +175,7 @@ func (s *simulation) id(body string) int {
 	return id
 }
 
-func (s *simulation) run(t *testing.T) {
+func (s *simulation) begin(t *testing.T) {
 	s.t = t
 	s.fs = vfs.NewMem()
 	s.fs.MakeDir(simData)
@@ -183,6 +185,10 @@ func (s *simulation) run(t *testing.T) {
 		s.queues[n] = map[int]*simMessage{}
 	}
 	s.txDone, s.rejected, s.transient = map[int]bool{}, map[int]bool{}, map[int]bool{}
+}
+
+func (s *simulation) run(t *testing.T) {
+	s.begin(t)
 	rounds := 2 + s.r.IntN(3)
 	for round := range rounds {
 		s.open()
@@ -208,6 +214,8 @@ func (s *simulation) run(t *testing.T) {
 		}
 		if s.r.IntN(4) == 0 && !s.failed.Load() {
 			s.stop()
+		} else if s.failed.Load() && !loseSegment && s.r.IntN(2) == 0 {
+			s.kill()
 		} else {
 			s.crash()
 		}
@@ -690,6 +698,9 @@ func (s *simulation) commit() {
 
 // breakDisk makes the next write or sync of the journal fail.
 func (s *simulation) breakDisk() {
+	if s.oneFault {
+		return
+	}
 	s.did.faults++
 	var left atomic.Int64
 	left.Store(int64(s.r.IntN(10)))

@@ -151,6 +151,11 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 				return err
 			}
 		}
+		// An earlier process may have replaced the definitions without syncing that. The journal is about
+		// to free the records that the previous ones need.
+		if err := d.FS.SyncDir(d.Path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
 		if err := d.UpgradeFormat(); err != nil {
 			return err
 		}

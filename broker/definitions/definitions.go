@@ -367,7 +367,11 @@ func WriteMarker(fsys vfs.FS, path string, marker dataformat.Marker) error {
 	if _, err = f.WriteAt(content, 0); err != nil {
 		return err
 	}
-	return f.Sync()
+	if err := f.Sync(); err != nil {
+		vfs.DropCache(f) // or the next start would take the new format for durable
+		return err
+	}
+	return nil
 }
 
 // users reads users and permissions.

@@ -24,6 +24,7 @@ func (o *output) prepare(f file) error {
 	if err != nil {
 		return err
 	}
+	vfs.DropCache(h) // the earlier restore may have ended with a failed fsync
 	size, err := h.Size()
 	o.found = min(size, f.Size)
 	if slices.ContainsFunc(f.Extents, func(e extent) bool { return e.lost }) {

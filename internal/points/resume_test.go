@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -16,6 +17,7 @@ import (
 	"github.com/firemq/firemq/internal/bucket"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/seeded"
+	"github.com/firemq/firemq/internal/vfs"
 )
 
 // meteredStore is read-only, and fails when its budget of bytes is used up.
@@ -74,6 +76,27 @@ func TestRestoreContinuesItsDownload(t *testing.T) {
 		}
 		must.Succeed(t, n.restoreWithin(3<<19, dir, RestoreOptions{Resume: true}))
 		n.wantRestored(dir)
+	})
+}
+
+func TestResumedDownloadDistrustsAFailedFsync(t *testing.T) {
+	play(t, func(t *testing.T, n *node) {
+		n.append(segment, strings.Repeat("0123456", 1000))
+		elapse(testInterval)
+		h := must.Get(List(t.Context(), n.store))(t)
+		p := must.Get(h.Select(t.Context(), time.Time{}, ""))(t)
+		disk := vfs.NewMem()
+		place := func(name string) (string, error) { return name, disk.MakeDir(filepath.Dir(name)) }
+		failing := &vfs.Faults{FS: disk, Check: func(op vfs.Op) error {
+			if op.Kind == vfs.OpSync && op.Name == segment {
+				return syscall.EIO
+			}
+			return nil
+		}}
+		wantError(t, h.Download(t.Context(), p, failing, place, nil), syscall.EIO.Error())
+		must.Succeed(t, h.Download(t.Context(), p, disk, place, nil))
+		stored := must.Get(vfs.ReadFile(disk.Synced(), segment, 1<<20))(t)
+		want(t, "the disk has the segment", string(stored) == n.content()[segment], true)
 	})
 }
 
