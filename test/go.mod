@@ -13,6 +13,7 @@ require (
 	github.com/go-jose/go-jose/v4 v4.1.9
 	github.com/go-ldap/ldap/v3 v3.4.15
 	github.com/go-stomp/stomp/v3 v3.1.3
+	github.com/hanwen/go-fuse/v2 v2.12.1
 	github.com/rabbitmq/amqp091-go v1.16.0
 	github.com/rabbitmq/rabbitmq-amqp-go-client v0.4.0
 	github.com/rabbitmq/rabbitmq-stream-go-client v1.8.3

@@ -19,6 +19,8 @@ import (
 type Disk struct {
 	Dir   string // the mount point
 	image string
+	// source is the file behind the loop device. It is the image, except during UseFaultyDevice.
+	source string
 }
 
 // NewDisk mounts an empty file system until the test ends. The test must be isolated, and is skipped
@@ -27,6 +29,7 @@ func NewDisk(t testing.TB, mib int) *Disk {
 	t.Helper()
 	dir := t.TempDir()
 	d := &Disk{Dir: filepath.Join(dir, "disk"), image: filepath.Join(dir, "image")}
+	d.source = d.image
 	Shell(t, "mount -t tmpfs none $1", dir)
 	t.Cleanup(func() { Shell(t, "umount -l $1", dir) })
 	// Reserved blocks would give root, and thus the broker, more space than statfs reports.
@@ -97,5 +100,11 @@ func (d *Disk) CutPower(t testing.TB) {
 	if errno != 0 {
 		t.Fatalf("shut down the file system %s: %v", d.Dir, errno)
 	}
-	Shell(t, "umount $1; mount -o loop $2 $1", d.Dir, d.image)
+	d.Remount(t)
+}
+
+// Remount forgets the page cache, as a clean reboot does. No file may be open.
+func (d *Disk) Remount(t testing.TB) {
+	t.Helper()
+	Shell(t, "umount $1; mount -o loop $2 $1", d.Dir, d.source)
 }
