@@ -7,6 +7,7 @@ import (
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"github.com/firemq/firemq/internal/cluster/replica"
 	"github.com/firemq/firemq/internal/cluster/wal"
 )
 
@@ -52,6 +53,8 @@ type coreConfig struct {
 	startSending func()
 	// saveLog, if not nil, replaces log.Save for a batch, so that the core needs no clock to time it.
 	saveLog func(*wal.Log, *pb.HardState, []*pb.Entry) error
+	// applyEntry, if not nil, replaces Store.Apply for the same reason.
+	applyEntry func(store *replica.Store, index uint64, entry []byte) error
 	// The entries kept in memory for lagging followers are at most tailSteps times tailStep bytes.
 	tailStep, tailSteps int
 	// cleared is a committed entry that removes the last file with damaged data in the log, or 0. The
@@ -90,6 +93,9 @@ type core struct {
 func newCore(cfg coreConfig, hard *pb.HardState, entries []*pb.Entry) (*core, error) {
 	if cfg.saveLog == nil {
 		cfg.saveLog = (*wal.Log).Save
+	}
+	if cfg.applyEntry == nil {
+		cfg.applyEntry = (*replica.Store).Apply
 	}
 	c := &core{coreConfig: cfg, MemoryStorage: raft.NewMemoryStorage(), applied: cfg.disk.durable.head()}
 	c.hard = &pb.HardState{

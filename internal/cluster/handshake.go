@@ -71,8 +71,7 @@ type report struct {
 	NeededTimeout time.Duration `json:"needed_timeout,omitempty"` // see timeoutPolicy
 	AutoJoin      bool          `json:"auto_join,omitempty"`      // see Config.AutoJoin
 
-	SyncTime time.Duration `json:"sync_time,omitempty"` // see syncTimes.typical
-	DiskSlow bool          `json:"disk_slow,omitempty"` // see diskVerdict
+	diskReport
 
 	LagBytes   map[uint64]int64 `json:"lag_bytes,omitempty"` // by member ID; see core.lagBytes
 	Copy       status.Copy      `json:"copy,omitzero"`

@@ -220,7 +220,8 @@ func (n *Node) load(id identity, found *stored) (err error) {
 		n.cfg.Log.Warn("discarded an incomplete write at the end of the Raft log; it was never acknowledged", "position", torn)
 	}
 	n.core, err = n.home.resume(*found, coreConfig{
-		id: id.ID, logger: newRaftLogger(n.cfg.Log), send: n.send, startSending: n.wakingLinks.Wait, saveLog: n.saveTimed,
+		id: id.ID, logger: newRaftLogger(n.cfg.Log), send: n.send, startSending: n.wakingLinks.Wait,
+		saveLog: n.saveTimed, applyEntry: n.applyTimed,
 		tailStep: tailStep, tailSteps: int(min(maxTail, cmp.Or(n.cfg.MemoryLimit/16, maxTail)) / tailStep),
 	})
 	if err != nil {

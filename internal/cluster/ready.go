@@ -233,7 +233,7 @@ func (c *core) apply(e *pb.Entry) error {
 		c.applied.Membership = next
 		c.raw.ApplyConfChange(&change)
 	case len(e.Data) > 0:
-		err := c.disk.store.Apply(e.GetIndex(), e.Data)
+		err := c.applyEntry(c.disk.store, e.GetIndex(), e.Data)
 		if err != nil && !errors.Is(err, replica.ErrRejected) {
 			return err
 		}

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -8,12 +9,16 @@ import (
 	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
 
+	"github.com/firemq/firemq/internal/cluster/replica"
 	"github.com/firemq/firemq/internal/cluster/wal"
 )
 
-// Every commit waits for the leader's fsync, but not for that of a minority of followers. A leader with
+// Every commit waits for the leader's disk, but not for that of a minority of followers. A leader with
 // a slow disk therefore hands over. That disconnects all clients, so each doubt counts for the disk: a
-// node compares its fastest recent write with the typical write of the others.
+// node compares its best recent figure with the typical or the worst figure of the others.
+//
+// A disk is slow if all of its writes are (syncTimes), or if it stalls (waitTimes). Only the first
+// comparison works with peers that report no commitWait.
 
 const (
 	// A disk is slower than another if it takes slowFactor times as long, and minSlowdown longer.
@@ -29,16 +34,95 @@ const (
 	idleReadings = int(5 * time.Minute / reportInterval) // without a write, after which a verdict expires
 )
 
+func muchSlower(own, other, margin time.Duration) bool {
+	return own >= max(slowFactor*other, other+margin)
+}
+
+func perSyncUnit(took time.Duration, bytes int) time.Duration {
+	return took * syncUnit / time.Duration(max(bytes, syncUnit))
+}
+
 // diskSpeed is the part of a Node that compares its disk with the others.
 type diskSpeed struct {
-	syncTime atomic.Int64 // a time.Duration; see syncTimes.typical
-	cpuWait  atomic.Int64 // a time.Duration: how long the watchdog last waited to run
-	diskSlow atomic.Bool
+	// The watchdog measures how long it waits to run. Both values are time.Duration.
+	cpuWait      atomic.Int64 // the last time
+	cpuWaitTotal atomic.Int64 // since the last reading
+
+	diskFigures atomic.Pointer[diskReport] // nil before the first reading
 
 	// Owned by the Raft goroutine.
 	syncs       syncTimes
+	waits       waitTimes
 	verdict     diskVerdict
 	slowLeaders slowLeaders
+}
+
+// diskReport is the part of a report that describes the speed of the disk.
+type diskReport struct {
+	SyncTime   time.Duration `json:"sync_time,omitempty"` // see syncTimes.typical
+	CommitWait commitWait    `json:"commit_wait,omitzero"`
+	DiskSlow   bool          `json:"disk_slow,omitempty"` // see diskVerdict
+}
+
+func (d *diskSpeed) diskReport() diskReport { return *cmp.Or(d.diskFigures.Load(), &diskReport{}) }
+
+func (d *diskSpeed) noteWrite(end time.Time, took time.Duration, bytes int) {
+	d.syncs.add(took, bytes)
+	d.waits.add(end, took, bytes)
+}
+
+func (d *diskSpeed) noteCPUWait(wait time.Duration) {
+	d.cpuWait.Store(int64(wait))
+	d.cpuWaitTotal.Add(int64(wait))
+}
+
+// compareDisks takes a reading on the member self. If its disk is slow, it returns the voters under
+// which commits would wait less, with the best one first.
+func (d *diskSpeed) compareDisks(self uint64, m membership, reports map[string]report, leader report) []member {
+	d.waits.takeReading(time.Duration(d.cpuWaitTotal.Swap(0)))
+	voters := len(m.confState().Voters)
+	peers := slices.DeleteFunc(slices.Clone(m.Members), func(x member) bool {
+		r := reports[x.Name]
+		return x.ID == self || !x.Voter || r.SyncTime == 0 || r.Stalled || r.DiskFull
+	})
+	var faster, steadier []member
+	stillStalls := false
+	for _, x := range peers {
+		r := reports[x.Name]
+		// The samples include the wait for a CPU after each fsync.
+		if muchSlower(d.syncs.fastest(), max(r.SyncTime, time.Duration(d.cpuWait.Load())), minSlowdown) {
+			faster = append(faster, x)
+		}
+		// The disk of a node that lags has less to write, and can look better for that reason alone.
+		if r.CommitWait.Worst == 0 || leader.LagBytes[x.ID] > batchSteps*tailStep {
+			continue
+		}
+		if d.waits.stallsBeside(r.CommitWait.Worst, r.CommitWait.WorstPerUnit) {
+			steadier = append(steadier, x)
+		}
+		// A single stall of the other disk raises its worst figure for a minute, but must not end a verdict.
+		stillStalls = stillStalls || d.verdict.slow && d.waits.stallsBeside(r.CommitWait.Sustained, 0)
+	}
+	// A majority of slow disks delays every commit under any leader. A majority of stalling disks does
+	// not, because a healthy leader needs only the follower whose stall ends first.
+	if len(faster) <= voters/2 {
+		faster = nil
+	}
+	d.verdict.observe(d.syncs.count, len(faster) > 0 || len(steadier) > 0 || stillStalls)
+	own := d.waits.report()
+	d.diskFigures.Store(&diskReport{SyncTime: d.syncs.typical(), CommitWait: own, DiskSlow: d.verdict.slow})
+	if !d.verdict.slow || len(peers) <= voters/2 { // every commit needs this disk, under any leader
+		return nil
+	}
+	successors := slices.DeleteFunc(peers, func(x member) bool {
+		r := reports[x.Name]
+		better := slices.Contains(faster, x) || slices.Contains(steadier, x)
+		return !better || r.DiskSlow || r.CommitWait.Sustained > own.Sustained
+	})
+	// A peer of an older release comes after those that are known to be better.
+	worst := func(x member) time.Duration { return cmp.Or(reports[x.Name].CommitWait.Worst, own.Worst) }
+	slices.SortStableFunc(successors, func(x, y member) int { return cmp.Compare(worst(x), worst(y)) })
+	return successors
 }
 
 // syncTimes has the durations of the latest writes to the Raft log, including their fsync.
@@ -49,7 +133,7 @@ type syncTimes struct {
 
 func (s *syncTimes) add(took time.Duration, bytes int) {
 	s.whole[s.count%syncSamples] = took
-	s.perUnit[s.count%syncSamples] = took * syncUnit / time.Duration(max(bytes, syncUnit))
+	s.perUnit[s.count%syncSamples] = perSyncUnit(took, bytes)
 	s.count++
 }
 
@@ -63,28 +147,6 @@ func (s *syncTimes) typical() time.Duration {
 	sorted := s.whole
 	slices.Sort(sorted[:])
 	return sorted[syncSamples/2]
-}
-
-// fasterMajority returns the voters with a much faster disk, or nil unless they are a majority. Commits
-// would otherwise wait for a slow disk under any leader. The samples include the wait for a CPU after
-// each fsync, so they must far exceed cpuWait too.
-func (s *syncTimes) fasterMajority(m membership, reports map[string]report, cpuWait time.Duration) (faster []member) {
-	voters := 0
-	for _, x := range m.Members {
-		if !x.Voter {
-			continue
-		}
-		voters++
-		r := reports[x.Name]
-		other := max(r.SyncTime, cpuWait)
-		if r.SyncTime > 0 && !r.Stalled && !r.DiskFull && s.fastest() >= max(slowFactor*other, other+minSlowdown) {
-			faster = append(faster, x)
-		}
-	}
-	if len(faster) <= voters/2 {
-		return nil
-	}
-	return faster
 }
 
 // diskVerdict calls a disk slow once it has been slower in over two thirds of the readings for some time.
@@ -154,30 +216,38 @@ func (n *Node) saveTimed(log *wal.Log, hard *pb.HardState, entries []*pb.Entry) 
 	for _, e := range entries {
 		bytes += len(e.Data)
 	}
-	n.syncs.add(time.Since(began), bytes)
+	end := time.Now()
+	n.noteWrite(end, end.Sub(began), bytes)
 	return nil
+}
+
+// applyTimed implements coreConfig.applyEntry.
+func (n *Node) applyTimed(store *replica.Store, index uint64, entry []byte) error {
+	began := time.Now()
+	err := store.Apply(index, entry)
+	n.waits.applying += time.Since(began)
+	return err
 }
 
 // reviewDiskSpeed takes a reading, and starts a handover if one is due. It runs on the Raft goroutine.
 func (n *Node) reviewDiskSpeed(c *core, reports map[string]report) {
-	n.syncTime.Store(int64(n.syncs.typical()))
-	faster := n.syncs.fasterMajority(c.applied.Membership, reports, time.Duration(n.cpuWait.Load()))
-	n.verdict.observe(n.syncs.count, faster != nil)
-	n.setDiskSlow(n.verdict.slow)
+	leader, _ := c.applied.Membership.byID(c.raw.BasicStatus().Lead)
+	wasSlow := n.verdict.slow
+	successors := n.compareDisks(c.id, c.applied.Membership, reports, reports[leader.Name])
+	n.logDiskVerdict(wasSlow)
 
 	now := time.Now()
-	leader, _ := c.applied.Membership.byID(c.raw.BasicStatus().Lead)
 	n.slowLeaders.observe(now, leader.ID, reports[leader.Name].DiskSlow)
-	if !n.verdict.slow || n.acceptor() == nil {
+	if len(successors) == 0 || n.acceptor() == nil {
 		return
 	}
 	prompt := c.promptSuccessors(reports)
-	faster = slices.DeleteFunc(faster, func(x member) bool { return !slices.Contains(prompt, x) })
-	if len(faster) == 0 {
+	successors = slices.DeleteFunc(successors, func(x member) bool { return !slices.Contains(prompt, x) })
+	if len(successors) == 0 {
 		return
 	}
-	next := faster[0]
-	if x, ready := n.preferred(c, reports); ready && !n.backingOff() && slices.Contains(faster, x) {
+	next := successors[0]
+	if x, ready := n.preferred(c, reports); ready && !n.backingOff() && slices.Contains(successors, x) {
 		next = x
 	}
 	due := n.slowLeaders.due(now)
@@ -186,13 +256,12 @@ func (n *Node) reviewDiskSpeed(c *core, reports map[string]report) {
 	}
 }
 
-func (n *Node) setDiskSlow(slow bool) {
-	was := n.diskSlow.Swap(slow)
-	switch {
-	case slow && !was:
+func (n *Node) logDiskVerdict(wasSlow bool) {
+	switch r := n.diskReport(); {
+	case r.DiskSlow && !wasSlow:
 		n.cfg.Log.Warn("the disk is much slower than those of the other nodes; this node avoids leadership; check the disk",
-			"fsync", n.syncs.typical().Round(time.Millisecond))
-	case was && !slow:
+			"fsync", r.SyncTime.Round(time.Millisecond), "commit_wait", r.CommitWait.Sustained.Round(time.Millisecond))
+	case wasSlow && !r.DiskSlow:
 		n.cfg.Log.Info("the disk no longer counts as slow")
 	}
 }

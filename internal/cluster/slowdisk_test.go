@@ -27,13 +27,13 @@ func diskHandovers(model diskModel) (times []time.Duration) {
 			n := &nodes[i]
 			r := model(i, x == leader, elapsed)
 			if r.took > 0 {
-				n.syncs.add(r.took+r.cpuWait, r.bytes)
+				n.noteWrite(now, r.took+r.cpuWait, r.bytes)
 			}
-			faster := n.syncs.fasterMajority(m, reports, r.cpuWait)
-			n.verdict.observe(n.syncs.count, faster != nil)
+			n.noteCPUWait(r.cpuWait)
+			successors := n.compareDisks(x.ID, m, reports, reports[leader.Name])
 			n.slowLeaders.observe(now, leader.ID, reports[leader.Name].DiskSlow)
-			reports[x.Name] = report{SyncTime: n.syncs.typical(), DiskSlow: n.verdict.slow}
-			due := x == leader && n.verdict.slow && faster != nil && n.slowLeaders.due(now)
+			reports[x.Name] = report{diskReport: n.diskReport()}
+			due := x == leader && len(successors) > 0 && n.slowLeaders.due(now)
 			if due {
 				leader = m.Members[(i+1)%len(nodes)]
 				times = append(times, elapsed)

@@ -172,8 +172,7 @@ func (n *Node) report() report {
 	r.ID, r.Cluster, r.Membership, r.Lag = n.identity.ID, n.identity.Cluster, n.view.membership, n.view.lag
 	r.LagBytes = n.view.lagBytes
 	r.ForwardingFails = n.view.forwardingFails
-	r.SyncTime = time.Duration(n.syncTime.Load())
-	r.DiskSlow = n.diskSlow.Load()
+	r.diskReport = n.diskReport()
 	r.NeededTimeout = time.Duration(n.neededTimeout.Load())
 	r.Log, r.DiskFull, r.Throttling = n.view.log, n.diskFull.Load(), n.throttling()
 	r.CommitDelays, r.Diverged, r.Rival = n.view.commitDelays, n.view.diverged, n.view.rival

@@ -15,7 +15,7 @@ func (n *Node) watchdog() {
 		lag, clients := time.Since(asleep)-reportInterval, 0
 		// A timer's goroutine skips the run queue, in which one that returns from an fsync has to wait.
 		runtime.Gosched()
-		n.cpuWait.Store(int64(time.Since(asleep) - reportInterval))
+		n.noteCPUWait(time.Since(asleep) - reportInterval)
 		if n.cfg.Clients != nil {
 			clients = n.cfg.Clients()
 		}
