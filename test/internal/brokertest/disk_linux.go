@@ -10,6 +10,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 	"unsafe"
 
 	"github.com/firemq/firemq/internal/must"
@@ -87,6 +88,28 @@ func (d *Disk) Hang(t testing.TB) (resume func()) {
 		resume() // reports why the script ended
 	}
 	return resume
+}
+
+// Stall blocks all writes again and again, as a throttled cloud volume does, until the test ends.
+func (d *Disk) Stall(t testing.TB, stall, gap time.Duration) {
+	t.Helper()
+	// As in Hang, the script ends with its input, and never leaves the disk frozen.
+	const script = `exec 3<&0; cat <&3 >/dev/null & input=$!
+		while kill -0 $input 2>/dev/null; do
+			fsfreeze --freeze "$1"; sleep $2; fsfreeze --unfreeze "$1"; sleep $3
+		done`
+	var stderr bytes.Buffer
+	cmd := exec.Command("sh", "-ec", script, "sh", d.Dir, fmt.Sprint(stall.Seconds()), fmt.Sprint(gap.Seconds()))
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	cmd.Stderr = &stderr
+	input := must.Get(cmd.StdinPipe())(t)
+	must.Succeed(t, cmd.Start())
+	t.Cleanup(func() {
+		input.Close()
+		if err := cmd.Wait(); err != nil {
+			t.Errorf("stall %s: %v: %s", d.Dir, err, &stderr)
+		}
+	})
 }
 
 // CutPower discards what has not been synced, and mounts the file system again. No file may be open.
