@@ -72,6 +72,7 @@ type report struct {
 	AutoJoin      bool          `json:"auto_join,omitempty"`      // see Config.AutoJoin
 
 	diskReport
+	BrokerFailure brokerFailure `json:"broker_failure,omitzero"`
 
 	LagBytes   map[uint64]int64 `json:"lag_bytes,omitempty"` // by member ID; see core.lagBytes
 	Copy       status.Copy      `json:"copy,omitzero"`

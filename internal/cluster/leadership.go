@@ -19,9 +19,9 @@ type leadership struct {
 	stopping, drained atomic.Bool
 	yielded           atomic.Bool             // an operator moved leadership away from this node
 	handoverState     atomic.Pointer[request] // the last opHandoverState
+	brokerRetry       brokerRetry
 
 	// Owned by the Raft goroutine.
-	nextLead time.Time
 	placement
 }
 
@@ -204,11 +204,14 @@ func (c *core) unfit(x member, r report) error {
 // minLeaderSpace is the free space that a successor needs to recover and to store acks.
 func (c *core) minLeaderSpace() int64 { return 16 * int64(c.tailStep) }
 
-// best returns the most current other voter for which unfit returns the given reason. A voter with a
-// slow disk comes last, because it would hand over again.
+// best returns the most current other voter for which unfit returns the given reason. A voter that has
+// failed to run the broker comes last, after one with a slow disk, because both would hand over again.
 func (c *core) best(reports map[string]report, reason error) (best member, found bool) {
 	progress := c.raw.Status().Progress // nil on a follower
 	better := func(x, y member) bool {
+		if a, b := reports[x.Name].BrokerFailure.Term, reports[y.Name].BrokerFailure.Term; a != b {
+			return a < b
+		}
 		if slow := reports[x.Name].DiskSlow; slow != reports[y.Name].DiskSlow {
 			return !slow
 		}

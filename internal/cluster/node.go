@@ -337,6 +337,7 @@ func (n *Node) review(c *core) {
 	n.reviewClaims(c, reachable)
 	n.reviewEnding(c, reachable)
 	n.reviewDiskSpeed(c, reachable)
+	n.brokerRetry.observe(time.Now(), reachable[n.currentView().leader].Serving)
 	c.reconcile(reachable, n.cfg.defaultVersion())
 	n.capacity.Store(newCapacity(c.applied.Membership, reachable, tailStep))
 	n.publishProgress(c, reachable)

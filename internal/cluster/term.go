@@ -81,7 +81,7 @@ func (n *Node) acceptor() *Clients {
 // maybeLead starts a broker if this node has become the leader. It runs on the Raft goroutine.
 func (n *Node) maybeLead(c *core) {
 	n.reviewPlacement(c)
-	if n.term.Load() != nil || !n.mayOpenBroker(c) || c.applied.Membership.Converting || time.Now().Before(n.nextLead) {
+	if n.term.Load() != nil || !n.mayOpenBroker(c) || c.applied.Membership.Converting || n.delayBroker(c) {
 		return
 	}
 	if n.drained.Load() && !n.ending && n.passOn(c) {
@@ -112,8 +112,10 @@ func (n *Node) maybeLead(c *core) {
 	}
 	n.running.Go(func() {
 		defer close(t.ended)
-		if err := n.cfg.Lead(t); err != nil && t.Lost.Err() == nil {
+		err := n.cfg.Lead(t)
+		if err != nil && t.Lost.Err() == nil {
 			n.cfg.Log.Error("cannot run the broker on this node; handing over leadership", "error", err)
+			n.call(n.ctx, func(*core) { n.brokerRetry.fail(time.Now(), t.number, err) })
 		}
 		n.sendOutcome(t)
 		n.sendHandoverState(t)
@@ -156,8 +158,5 @@ func (n *Node) endTerm(c *core, t *Term, l *lease) {
 		c.raw.TransferLeader(t.successor.ID)
 	} else {
 		c.handOver(n.reachable())
-	}
-	if t.clients.Load() == nil { // give a repair time before the next attempt
-		n.nextLead = time.Now().Add(DefaultElectionTimeout)
 	}
 }

@@ -173,6 +173,7 @@ func (n *Node) report() report {
 	r.LagBytes = n.view.lagBytes
 	r.ForwardingFails = n.view.forwardingFails
 	r.diskReport = n.diskReport()
+	r.BrokerFailure = n.brokerRetry.lastFailure()
 	r.NeededTimeout = time.Duration(n.neededTimeout.Load())
 	r.Log, r.DiskFull, r.Throttling = n.view.log, n.diskFull.Load(), n.throttling()
 	r.CommitDelays, r.Diverged, r.Rival = n.view.commitDelays, n.view.diverged, n.view.rival
@@ -262,6 +263,9 @@ func (n *Node) Status() status.Cluster {
 			node.Error = "the node's disk does not respond"
 		}
 		node.Reachable = up && node.Error == ""
+		if node.Reachable && !s.Serving && r.BrokerFailure.Error != "" {
+			node.Error = "cannot run the broker: " + r.BrokerFailure.Error
+		}
 		describeLag(&node, x.ID, r, leader, own)
 		node.AwaitsStop, node.Stopping = up && r.AwaitsStop, up && (r.MayStop || r.Stopping)
 		node.Damaged, node.Log, node.Resources = r.Damaged, r.Log, r.Resources
