@@ -55,7 +55,7 @@ type Node struct {
 	Role      string `json:"role"`
 	Reachable bool   `json:"reachable"`
 	Lag       uint64 `json:"lag"`             // committed log entries that the node does not have
-	Error     string `json:"error,omitempty"` // why it is not reachable
+	Error     string `json:"error,omitempty"` // why it is not reachable, or cannot run the broker
 	Damaged   int    `json:"damaged_files"`   // files that await repair from a peer
 	Log       Log    `json:"log"`
 	// LagBytes estimates the committed data that the node lacks. If it needs a Copy, that is an upper
@@ -78,7 +78,7 @@ type Node struct {
 	LogDamage string `json:"log_damage,omitempty"`
 	// DiskFull reports that the node cannot store log entries, and waits for free space.
 	DiskFull bool `json:"disk_full"`
-	// DiskSlow reports that the node syncs its Raft log much more slowly than a majority does.
+	// DiskSlow reports that commits wait much longer for the node's disk than for those of other nodes.
 	DiskSlow bool `json:"disk_slow,omitempty"`
 	// DiskUnstable reports that the node's disk has stalled repeatedly, and last within a minute.
 	DiskUnstable bool `json:"disk_unstable,omitempty"`
