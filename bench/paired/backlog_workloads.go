@@ -132,7 +132,7 @@ func fillDisk(t *backlogTrial) error {
 	if err := unix.Statfs(t.leaderDir(), &stat); err != nil {
 		return err
 	}
-	capacity := int(int64(stat.Blocks) * int64(stat.Bsize) / int64(t.body)) // messages
+	capacity := int(int64(stat.Blocks) * int64(stat.Frsize) / int64(t.body)) // messages
 	stored := 0
 	for _, percent := range []int{25, 50, 80, 85, 90} {
 		target := capacity * percent / 100

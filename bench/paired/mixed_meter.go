@@ -80,7 +80,7 @@ func (r *mixedRun) read() (mixedReading, error) {
 	volumeErr := unix.Statfs(r.leaderDir(), &volume)
 	now.cpu = all.CPU
 	now.memory = leader.Anonymous
-	now.disk = int64(volume.Blocks-volume.Bfree) * int64(volume.Bsize)
+	now.disk = int64(volume.Blocks-volume.Bfree) * int64(volume.Frsize)
 	now.device = device
 	return now, errors.Join(allErr, leaderErr, deviceErr, volumeErr)
 }

@@ -66,7 +66,7 @@ func imageDir(bytes int64) (string, error) {
 	fitsMemory := float64(bytes) < field(available, 0)*1024*2/3
 	for _, dir := range dirs {
 		var stat unix.Statfs_t
-		if unix.Statfs(dir, &stat) == nil && bytes < int64(stat.Bavail)*int64(stat.Bsize) && (fitsMemory || stat.Type != unix.TMPFS_MAGIC) {
+		if unix.Statfs(dir, &stat) == nil && bytes < int64(stat.Bavail)*int64(stat.Frsize) && (fitsMemory || stat.Type != unix.TMPFS_MAGIC) {
 			return dir, nil
 		}
 	}

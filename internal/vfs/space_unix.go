@@ -25,10 +25,16 @@ func diskSpace(dir string) (int64, int64, error) {
 	for {
 		err := unix.Statfs(dir, &s)
 		if err == nil {
-			return int64(s.Bavail) * int64(s.Bsize), int64(s.Blocks) * int64(s.Bsize), nil
+			free, size := spaceOf(&s)
+			return free, size, nil
 		}
 		if err != unix.EINTR {
 			return 0, 0, fmt.Errorf("statfs %s: %w", dir, err)
 		}
 	}
+}
+
+// spaceOf returns the bytes that df shows as available and as the size.
+func spaceOf(s *unix.Statfs_t) (free, size int64) {
+	return int64(s.Bavail) * blockUnit(s), int64(s.Blocks) * blockUnit(s)
 }

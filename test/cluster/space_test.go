@@ -35,7 +35,7 @@ func (n *node) setFree(mib int) {
 	n.c.await("the disk of "+n.name+" is resized", func() bool { // fails if the node writes meanwhile
 		var fs syscall.Statfs_t
 		must.Succeed(n.c.t, syscall.Statfs(n.data, &fs))
-		size := int64(fs.Blocks-fs.Bfree)*fs.Bsize + int64(mib)<<20
+		size := int64(fs.Blocks-fs.Bfree)*fs.Frsize + int64(mib)<<20
 		return syscall.Mount("none", n.data, "tmpfs", syscall.MS_REMOUNT, fmt.Sprint("size=", size)) == nil
 	})
 }

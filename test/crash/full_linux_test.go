@@ -166,7 +166,7 @@ func fullDisk(t *testing.T, size string, least uint64, flags ...string) {
 		if err := syscall.Statfs(dir, &fs); err != nil {
 			t.Fatal(err)
 		}
-		t.Logf("full after %d confirmed messages, %d MiB free", last-(next-1), fs.Bavail*uint64(fs.Bsize)>>20)
+		t.Logf("full after %d confirmed messages, %d MiB free", last-(next-1), fs.Bavail*uint64(fs.Frsize)>>20)
 
 		goal.Store(sent.Load() + 2000)
 		msgs, err := cch.Consume("full", "c", false, false, false, false, nil)

@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/firemq/firemq/internal/vfs"
 )
 
 // ReadMachine asks the system. What it does not tell stays 0.
@@ -24,9 +26,8 @@ func ReadMachine(dir string) (m Machine) {
 	if dir == "" {
 		dir = "."
 	}
-	var disk syscall.Statfs_t
-	if syscall.Statfs(dir, &disk) == nil {
-		m.DiskFree = disk.Bavail * uint64(disk.Bsize)
+	if free, err := (vfs.OS{}).DiskFree(dir); err == nil {
+		m.DiskFree = uint64(free)
 	}
 	return m
 }

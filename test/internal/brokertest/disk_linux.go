@@ -47,7 +47,7 @@ func (d *Disk) Used(t testing.TB) int64 {
 	t.Helper()
 	var fs syscall.Statfs_t
 	must.Succeed(t, syscall.Statfs(d.Dir, &fs))
-	return int64(fs.Blocks-fs.Bfree) * fs.Bsize
+	return int64(fs.Blocks-fs.Bfree) * fs.Frsize
 }
 
 // Fill takes all space but free bytes, until release is called.
@@ -57,7 +57,7 @@ func (d *Disk) Fill(t testing.TB, free int64) (release func()) {
 	must.Succeed(t, syscall.Statfs(d.Dir, &fs))
 	filler := must.Get(os.Create(filepath.Join(d.Dir, "filler")))(t)
 	defer filler.Close()
-	err := syscall.Fallocate(int(filler.Fd()), 0, 0, max(int64(fs.Bavail)*fs.Bsize-free, 1))
+	err := syscall.Fallocate(int(filler.Fd()), 0, 0, max(int64(fs.Bavail)*fs.Frsize-free, 1))
 	if !errors.Is(err, syscall.ENOSPC) { // another process has written meanwhile
 		must.Succeed(t, err)
 	}
