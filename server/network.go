@@ -10,10 +10,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	fmq1frames "github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/internal/admission"
-	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/internal/flow"
-	"github.com/firemq/firemq/internal/offload"
-	"github.com/firemq/firemq/internal/points"
 	"github.com/firemq/firemq/internal/procs"
 	"github.com/firemq/firemq/loop"
 	"github.com/firemq/firemq/mgmt"
@@ -96,12 +93,12 @@ func (s *Server) network() (n mgmt.Network) {
 
 // startLoops starts the event loops.
 func (s *Server) startLoops() error {
-	s.sockets = divideFiles(openFileLimit(), procs.Cores())
-	if s.member != nil {
-		s.sockets = s.sockets.reserve(cluster.MaxOpenFiles) // forwarded clients share one connection
-	}
-	if s.bucket != nil {
-		s.sockets = s.sockets.reserve(points.MaxOpenFiles + offload.MaxRequests)
+	limit := openFileLimit()
+	demand := s.fileDemand()
+	s.sockets = divideFiles(limit, demand)
+	if s.sockets.loops < demand.cores {
+		s.log.Warn("open-file limit is too low for one event loop per core; raise it with LimitNOFILE or ulimit -Hn",
+			"files", limit, "loops", s.sockets.loops, "cores", demand.cores)
 	}
 	// A backend whose connections are all in use must leave room for the logins of other users.
 	maxBusy := admission.DefaultMaxBusy
@@ -114,7 +111,7 @@ func (s *Server) startLoops() error {
 	}
 	s.gate = admission.New(gate)
 	l, err := loop.New(loop.Options{
-		Admission: s.gate, ShortLived: shortLived,
+		Loops: s.sockets.loops, Admission: s.gate, ShortLived: shortLived,
 		Log: s.part("loop"), Tick: tick, MaxConns: s.opt.MaxConnections, MaxSockets: s.sockets.clients,
 		Coalescing: max(0, cmp.Or(s.opt.Network.ReadCoalescing, defaultCoalescing)),
 		Admitted:   func() time.Duration { return s.Broker().Admitted() },

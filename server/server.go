@@ -51,11 +51,13 @@ type Server struct {
 	lock    io.Closer
 	spans   *tracing.Exporter // nil: nothing is traced
 	certs   *certificates     // nil: no TLS
-	sockets socketBudget
+	sockets fileBudget
 	alarms  *alarms // nil before the broker is open
 	bucket  *continuousBackup
 
 	notPersistent string // the result of checkVolume; set before the listeners open
+
+	inheritedFiles int // descriptors of the parent process or of an embedding program; immutable
 
 	limits atomic.Pointer[limits] // of connections accepted from now on
 	pauses session.Pauses         // of all connections
@@ -98,7 +100,7 @@ func Start(ctx context.Context, o Options) (*Server, error) {
 	if o.LoopbackUsers == nil {
 		o.LoopbackUsers = []string{"guest"}
 	}
-	s := &Server{opt: o, log: o.Log, fatal: make(chan struct{})}
+	s := &Server{opt: o, log: o.Log, fatal: make(chan struct{}), inheritedFiles: countOpenFiles()}
 	if o.Rules.NoExpiry {
 		s.log.Warn("TTLs, queue expiry, retention and compaction are disabled by --no-expiry; the disk can fill up")
 	}
@@ -163,11 +165,11 @@ func (s *Server) part(name string) *slog.Logger { return s.log.With("module", na
 
 // listen binds every listener.
 func (s *Server) listen() error {
+	s.listeners = s.protocols()
 	err := s.startLoops()
 	if err != nil {
 		return err
 	}
-	s.listeners = s.protocols()
 	if err = s.secure(); err != nil {
 		return err
 	}

@@ -297,7 +297,7 @@ func TestClusterHoldsMoreClientsThanOneBroker(t *testing.T) {
 		fmt.Sscanf(line, "rabbitmq_process_open_tcp_sockets %d", &open)
 		fmt.Sscanf(line, "rabbitmq_process_max_tcp_sockets %d", &limit)
 	}
-	const documented = 743 // in spec/limits.md
+	const documented = 746 // by spec/limits.md, with three listeners
 	if open != documented || limit != documented {
 		t.Errorf("the follower's metrics have %d of %d sockets, want %d", open, limit, documented)
 	}
