@@ -14,7 +14,7 @@ class Firemq < Formula
 
   service do
     run [opt_bin/"firemq", "--data", var/"firemq"]
-    keep_alive crashed: true
+    keep_alive successful_exit: false
     log_path var/"log/firemq.log"
     error_log_path var/"log/firemq.log"
   end
