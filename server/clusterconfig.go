@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/cluster"
+	"github.com/firemq/firemq/internal/shell"
 	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/server/internal/rabbitconf"
 )
@@ -154,7 +155,8 @@ func (c *Config) checkFormation() error {
 	}
 	if err == nil && o.Cluster.enabled() && hasStandaloneData(o.Data) && !o.isFirstPod() {
 		err = fmt.Errorf("data directory %s belongs to a standalone broker and was not changed; to form the cluster, "+
-			"run firemq cluster init --data %[1]s on the one node whose data it should keep, and give the others empty directories", o.Data)
+			"run %s on the one node whose data it should keep, and give the others empty directories",
+			o.Data, shell.Join("firemq", "cluster", "init", "--data", o.Data))
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w; %s", nodes.name, err, rabbitconf.Standalone)

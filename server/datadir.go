@@ -12,6 +12,7 @@ import (
 	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/internal/flow"
+	"github.com/firemq/firemq/internal/shell"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/mgmt"
 )
@@ -85,7 +86,7 @@ func refuseMember(path string) error {
 		return nil
 	}
 	return fmt.Errorf("data directory %s belongs to a cluster node and was not changed; start it with its cluster settings, "+
-		"or if the other nodes are lost for good, run: firemq cluster recover --data %s", path, path)
+		"or if the other nodes are lost for good, run: %s", path, shell.Join("firemq", "cluster", "recover", "--data", path))
 }
 
 // storage is what the health report shows of the data directory.

@@ -24,6 +24,7 @@ import (
 	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/offload"
+	"github.com/firemq/firemq/internal/shell"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
 )
@@ -107,8 +108,8 @@ type InconsistentError struct {
 
 func (e *InconsistentError) Error() string {
 	return fmt.Sprintf("data directory %s is inconsistent and was not changed: %v; "+
-		"restore %s from a current backup, or run: firemq repair --data %s",
-		e.Path, e.Cause, definitionsFile, e.Path)
+		"restore %s from a current backup, or run: %s",
+		e.Path, e.Cause, definitionsFile, shell.Join("firemq", "repair", "--data", e.Path))
 }
 
 func (e *InconsistentError) Unwrap() error { return e.Cause }

@@ -11,6 +11,7 @@ import (
 	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/cluster/replica"
 	"github.com/firemq/firemq/internal/offload"
+	"github.com/firemq/firemq/internal/shell"
 )
 
 // openTier reads the index of offloaded segments. Without it, recovery would take them for lost.
@@ -20,7 +21,8 @@ func (d *Dir) openTier(o *broker.Options) error {
 		index, err = d.rebuilt, nil
 	}
 	if errors.Is(err, offload.ErrDamaged) {
-		return fmt.Errorf("data directory %[1]s was not changed: %[2]w; rebuild it with: firemq repair --data %[1]s --bucket URL", d.Path, err)
+		return fmt.Errorf("data directory %s was not changed: %w; rebuild it with: %s",
+			d.Path, err, shell.Join("firemq", "repair", "--data", d.Path, "--bucket", "URL"))
 	}
 	if err != nil {
 		return fmt.Errorf("read the index of offloaded stream segments: %w", err)

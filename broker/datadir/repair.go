@@ -11,6 +11,7 @@ import (
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/definitions"
 	"github.com/firemq/firemq/internal/offload"
+	"github.com/firemq/firemq/internal/shell"
 	"github.com/firemq/firemq/journal"
 )
 
@@ -98,7 +99,7 @@ func (d *Dir) Repair(o broker.Options, opt RepairOptions) (steps []string, err e
 	for id := range opt.Assign {
 		if !slices.ContainsFunc(r.Unknown, func(q broker.UnknownQueue) bool { return q.ID == id }) {
 			return nil, fmt.Errorf("cannot assign queue id %d: it is not an unknown queue; "+
-				"list those with: firemq doctor --data %s", id, d.Path)
+				"list those with: %s", id, shell.Join("firemq", "doctor", "--data", d.Path))
 		}
 	}
 	if opt.OnDamage != nil {

@@ -28,6 +28,7 @@ import (
 	"github.com/firemq/firemq/cmd/firemq/internal/cli"
 	"github.com/firemq/firemq/internal/ports"
 	"github.com/firemq/firemq/internal/procgroup"
+	"github.com/firemq/firemq/internal/shell"
 )
 
 const (
@@ -266,15 +267,16 @@ func (l *localCluster) printBanner() {
 			fmt.Fprintf(&table, "\n  --%-9s %s", flag, l.addresses(flag))
 		}
 	}
+	status := shell.Join("firemq", "cluster", "status", "--url", "http://"+l.nodes[0].addresses["http"])
 	l.printf(`The cluster is ready. The default user is guest, with the password guest.
 
 %s
   SDK URL     fire://%s
-  Status      firemq cluster status --url http://%s
+  Status      %s
   Data, logs  %s
 
 Kill a node to test failover. Ctrl-C stops the cluster.
-`, &table, l.addresses("fire"), l.nodes[0].addresses["http"], l.dir)
+`, &table, l.addresses("fire"), status, l.dir)
 }
 
 func (l *localCluster) addresses(flag string) string {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/firemq/firemq/broker/datadir"
 	"github.com/firemq/firemq/internal/cluster"
+	"github.com/firemq/firemq/internal/shell"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -85,8 +86,8 @@ Stop all nodes and back up the directory first. Run recover as the user that run
 		if len(warnings) > 0 {
 			recovered := &datadir.Dir{FS: vfs.OS{}, Path: dir}
 			recovered.RecordRecovery(warnings, slog.New(slog.NewTextHandler(t.err, nil)))
-			fmt.Fprintf(t.err, "note: \"firemq doctor --data %s\" counts the messages of each queue. "+
-				"The broker reports this damage until you run \"firemq ctl acknowledge-losses\".\n", printable(dir))
+			fmt.Fprintf(t.err, "note: \"%s\" counts the messages of each queue. "+
+				"The broker reports this damage until you run \"firemq ctl acknowledge-losses\".\n", shell.Join("firemq", "doctor", "--data", dir))
 		}
 		if err := offsets.apply(dir); err != nil {
 			return err

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/firemq/firemq/internal/shell"
 	"github.com/firemq/firemq/server"
 	"github.com/spf13/cobra"
 )
@@ -28,9 +29,9 @@ every setting with its default and description. Init never overwrites a file.`,
 			}
 			start := "firemq"
 			if filepath.Clean(name) != server.DefaultFile {
-				start += " --config " + name
+				start = shell.Join("firemq", "--config", name)
 			}
-			_, err := fmt.Fprintf(t.out, "Created %s. Edit it, then start the broker with %s\n", name, start)
+			_, err := fmt.Fprintf(t.out, "Created %s. Edit it, then start the broker with %s\n", printable(name), start)
 			return err
 		},
 	}

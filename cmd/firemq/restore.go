@@ -16,6 +16,7 @@ import (
 	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/bucket"
 	"github.com/firemq/firemq/internal/points"
+	"github.com/firemq/firemq/internal/shell"
 	"github.com/firemq/firemq/server"
 )
 
@@ -172,7 +173,7 @@ func (r *restoreCommand) fromBucket(ctx context.Context, o server.BucketOptions,
 		err = reportRestored(r.t, r.data, "It has ", "")
 	} else {
 		printOffloaded(r.t, url, segments, offloaded)
-		fmt.Fprintf(r.t.out, "To count its queues and messages, run: firemq doctor --data %s\n", r.data)
+		fmt.Fprintf(r.t.out, "To count its queues and messages, run: %s\n", shell.Join("firemq", "doctor", "--data", r.data))
 	}
 	next := "The bucket was not changed. For a drill, start a broker with --no-links and without --bucket.\n"
 	if segments > 0 {

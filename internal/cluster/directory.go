@@ -11,6 +11,7 @@ import (
 
 	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/offload"
+	"github.com/firemq/firemq/internal/shell"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -114,7 +115,8 @@ func identify(dir, name string) (id identity, err error) {
 	}
 	if !IsMember(dir) && (format > 0 || exists(dir, "journal") || exists(dir, "definitions.json")) {
 		return id, fmt.Errorf("data directory %s belongs to a standalone broker and was not changed; "+
-			"to keep its data, convert it with: firemq cluster init --data %s; to join another cluster, use an empty directory", dir, dir)
+			"to keep its data, convert it with: %s; to join another cluster, use an empty directory",
+			dir, shell.Join("firemq", "cluster", "init", "--data", dir))
 	}
 	id, err = osHome(dir).readIdentity()
 	switch {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/firemq/firemq/internal/shell"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -107,7 +108,7 @@ func planJoin(id identity, listed membership, peers map[string]report, listened 
 		default:
 			own, _ := listed.byName(id.Name)
 			waiting = fmt.Sprintf("the peer list does not match cluster %s, which has no node %s; correct --node-name and "+
-				"--cluster-peers, or run: firemq cluster add %s %s", peer.Cluster, id.Name, id.Name, own.Address)
+				"--cluster-peers, or run: %s", peer.Cluster, id.Name, shell.Join("firemq", "cluster", "add", id.Name, own.Address))
 		}
 	}
 	if id.Cluster != "" { // a damaged node never founds a cluster

@@ -13,6 +13,7 @@ import (
 	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/cluster/replica"
 	"github.com/firemq/firemq/internal/offload"
+	"github.com/firemq/firemq/internal/shell"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -47,7 +48,7 @@ func Init(dir string) error {
 		return fmt.Errorf("data directory %s has no data to convert; a new cluster needs no init", dir)
 	}
 	if _, err := offload.OpenIndex(vfs.OS{}, dir, marker.RequiresIndex()); err != nil { // a cluster cannot rebuild it
-		return fmt.Errorf("%w; first run: firemq repair --data %s --bucket URL", err, dir)
+		return fmt.Errorf("%w; first run: %s", err, shell.Join("firemq", "repair", "--data", dir, "--bucket", "URL"))
 	}
 	if err := setAsideRecovered(dir); err != nil {
 		return err

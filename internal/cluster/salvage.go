@@ -13,6 +13,7 @@ import (
 	"github.com/firemq/firemq/internal/cluster/replica"
 	"github.com/firemq/firemq/internal/cluster/wal"
 	"github.com/firemq/firemq/internal/offload"
+	"github.com/firemq/firemq/internal/shell"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -158,8 +159,8 @@ func (d *disk) bridge(readable []wal.Found, older []replica.File, reached uint64
 		warnings = append(warnings, damage.Error())
 	}
 	warnings = append(warnings, fmt.Sprintf("the Raft log is usable up to entry %d, but the node has deleted files up to entry %d; "+
-		"the result has the files that exist, and older messages may be missing too; check it with firemq doctor --data %s",
-		reached, d.discarded.Load(), d.dir))
+		"the result has the files that exist, and older messages may be missing too; check it with %s",
+		reached, d.discarded.Load(), shell.Join("firemq", "doctor", "--data", d.dir)))
 	missing, err := d.store.Bridge(d.durable.Index, operations(readable), d.guessName)
 	if err != nil {
 		return nil, err

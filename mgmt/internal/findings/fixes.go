@@ -155,5 +155,5 @@ func (c command) String() string {
 	if c.viaLink {
 		return shell.Join(c.words...)
 	}
-	return "firemq " + shell.Join(c.words...)
+	return shell.Join(append([]string{"firemq"}, c.words...)...)
 }

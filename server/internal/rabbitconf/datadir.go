@@ -3,6 +3,8 @@ package rabbitconf
 import (
 	"cmp"
 	"path/filepath"
+
+	"github.com/firemq/firemq/internal/shell"
 )
 
 const (
@@ -68,6 +70,6 @@ func requireDataDirectory(l *loader, _ entry) verdict {
 	case l.HasImageData:
 		return verdict{Irrelevant, "FireMQ keeps all data in its existing directory"}
 	}
-	return refuse("FireMQ keeps all data in one directory of its own; name it with --data, or keep the default with --data %s",
-		cmp.Or(l.Settings["data"].Text, "firemq-data"))
+	return refuse("FireMQ keeps all data in one directory of its own; name it with --data, or keep the default with %s",
+		shell.Join("--data", cmp.Or(l.Settings["data"].Text, "firemq-data")))
 }

@@ -32,7 +32,8 @@ func PrintUndo(w io.Writer, u *api.Undo, flags ...string) {
 		return
 	}
 	for _, step := range u.Steps {
-		fmt.Fprintf(w, "undo within %s: firemq ctl trash %s\n", keep(u), Printable(shell.Join(restoreWords(step, flags)...)))
+		words := append([]string{"firemq", "ctl", "trash"}, restoreWords(step, flags)...)
+		fmt.Fprintf(w, "undo within %s: %s\n", keep(u), shell.Join(words...))
 	}
 	if u.Omitted > 0 {
 		fmt.Fprintf(w, "%s affected: see firemq ctl trash list\n", Count(u.Omitted, "more queue"))

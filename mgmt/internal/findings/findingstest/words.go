@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/firemq/firemq/internal/shell"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -351,23 +352,15 @@ func CheckFinding(t testing.TB, r api.Report, key, name string) {
 	}
 	f := r.Findings[i]
 	f.Action = regexp.MustCompile(`set-aside [0-9a-f]{16}`).ReplaceAllString(f.Action, "set-aside ID")
-	w.action = strings.ReplaceAll(w.action, " NAME", " "+shellWord(name))
+	w.action = strings.ReplaceAll(w.action, " NAME", " "+shell.Join(name))
 	if connection := regexp.MustCompile(`of connection (.+?)( \('.*'\))?, has`).FindStringSubmatch(f.Cause); connection != nil {
-		w.action = strings.ReplaceAll(w.action, "CONNECTION", shellWord(connection[1]))
+		w.action = strings.ReplaceAll(w.action, "CONNECTION", shell.Join(connection[1]))
 	}
 	for _, c := range [][2]string{{f.Severity, w.severity}, {f.Kind, w.kind}, {f.Summary, w.summary}, {f.Cause, w.cause}, {f.Action, regexp.QuoteMeta(w.action)}} {
 		if !regexp.MustCompile(`^(` + c[1] + `)$`).MatchString(c[0]) {
 			t.Errorf("%s of %s: %q, want %s", code, name, c[0], c[1])
 		}
 	}
-}
-
-// shellWord suffices for the names in these tests.
-func shellWord(name string) string {
-	if strings.Contains(name, " ") {
-		return "'" + name + "'"
-	}
-	return name
 }
 
 // Findings are the severities by code.
