@@ -138,6 +138,9 @@ func nodeState(n status.Node) string {
 	if n.Drained {
 		state = "drained"
 	}
+	if n.Error != "" {
+		state += ", " + n.Error
+	}
 	if n.Stopping {
 		state += ", stopping"
 	} else if n.AwaitsStop {
