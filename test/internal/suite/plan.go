@@ -110,6 +110,7 @@ var rules = []rule{
 	{"clock", "test/internal/brokertest", "InteropClock"},
 	{"clock", "test/kafka", "InteropFormat* InteropClock*"},
 
+	{"integrations", "test/crash", "InteropOptionalSystemCalls"},
 	{"root", "test/crash", "*FullDisk* SmallDisk PagingFillsTheDisk ReadOnlyDirectory"},
 
 	{"upgrade", "test/kafka", "RollingUpgrade"},
