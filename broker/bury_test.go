@@ -56,6 +56,41 @@ func TestDeadLettersThatMultiplyComeInPieces(t *testing.T) {
 	}
 }
 
+// In a cycle, the order of each queue's dead letters would need memory for a whole generation of copies.
+func TestDeadLettersThatMultiplyTakeBoundedMemory(t *testing.T) {
+	const queues = 12
+	b := memoryBroker(t, Options{})
+	c := connect(t, b)
+	c.ok(c.DeclareExchange(&ExchangeDeclare{Name: "x", Type: "fanout"}))
+	for i := range queues {
+		name := c.declare(QueueDeclare{Name: fmt.Sprint("q", i), Args: table.Table{number("x-message-ttl", 0), word("x-dead-letter-exchange", "x")}})
+		c.ok(c.BindQueue(name, "x", "", nil))
+	}
+	c.publish("x", "", "a")
+	c.ch.flush()
+	turn := c.begin()
+	g := burial{now: turn.dead}
+	turn.dead = nil
+	most := 0
+	for range 8 {
+		turn.burySome(&g, buryBatch)
+		waiting := 0
+		for _, q := range b.Queues("/") {
+			q.mu.Lock()
+			waiting += q.limbo
+			q.mu.Unlock()
+		}
+		most = max(most, waiting)
+	}
+	if limit := (maxOrderedDepth + queues) * (buryBatch + queues); most > limit || g.done() {
+		t.Errorf("%d dead letters have waited at once, want at most %d; done: %t", most, limit, g.done())
+	}
+	for !g.done() {
+		turn.advance(&g, byStop)
+	}
+	c.end()
+}
+
 // A broker that stops does not wait for them. Their queues retain them for the next start.
 func TestDeadLettersThatMultiplyDoNotHoldTheStop(t *testing.T) {
 	b, _ := diskBroker(t, memDisk(), Snapshot{})

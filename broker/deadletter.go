@@ -29,9 +29,9 @@ const (
 // exchange, if it has one, and is then settled where it was. One that cannot be forwarded
 // is retained: see retry.go.
 //
-// What dies by such a publish follows behind what has died already. So dead letters of one queue keep their
-// order, and of a message that reached several queues the copy with fewer deaths comes first, as it does
-// in RabbitMQ, whose queues work side by side.
+// Each queue's line keeps the order of its dead letters: see deadletterline.go. What dies by such a publish
+// follows behind what has died already. So of a message that reached several queues the copy with fewer
+// deaths comes first, as it does in RabbitMQ, whose queues work side by side.
 func (t *turn) bury() {
 	g := burial{now: t.dead}
 	t.dead = nil
@@ -40,7 +40,7 @@ func (t *turn) bury() {
 	}
 	// Earlier ones still wait there, or these would only wait for the disk, and take memory until then.
 	later := t.b.upkeep.burying.Load() || t.b.store.Pending() > min(2*t.b.backlog.Target(), store.HighWater) || t.b.pager.behind(false)
-	if later && slices.ContainsFunc(g.now, deadItem.lettered) {
+	if later && slices.ContainsFunc(g.now, deadItem.needsForwarding) {
 		t.b.upkeep.buryLater(g)
 		return
 	}
@@ -49,8 +49,10 @@ func (t *turn) bury() {
 		t.b.upkeep.buryLater(g)
 		return
 	}
-	recycleDeadList(list)
+	t.recycleDeadList(list)
 }
+
+func (d deadItem) needsForwarding() bool { return d.inLine || d.lettered() }
 
 // lettered says that it is to be published, and not dropped.
 func (d deadItem) lettered() bool { return d.q.settings.Load().DeadLetterExchange != nil }
@@ -61,12 +63,22 @@ func (d deadItem) lettered() bool { return d.q.settings.Load().DeadLetterExchang
 type burial struct {
 	now, next []deadItem
 	later     [][]deadItem
+	growth    int // messages that have died by its dead letters, minus those dead letters
+}
+
+// maxOrderedDepth bounds burial.later for dead letters that multiply. In a cycle, a ticket in next also
+// stands for the older letters of its queue, so the order would defeat the bound of a burial. Beyond this
+// depth, new dead letters therefore bypass their lines, instead of filling the memory with n! copies.
+const maxOrderedDepth = 8
+
+func (g *burial) explodes() bool {
+	return len(g.later) >= maxOrderedDepth && g.growth >= maxOrderedDepth*buryBatch
 }
 
 func (g *burial) done() bool { return len(g.now)+len(g.next)+len(g.later) == 0 }
 
-// pop takes the first one of those that are left.
-func (g *burial) pop() (d deadItem) {
+// first returns the first one of those that are left.
+func (g *burial) first() *deadItem {
 	switch {
 	case len(g.next) >= buryBatch:
 		if len(g.now) > 0 {
@@ -81,9 +93,37 @@ func (g *burial) pop() (d deadItem) {
 		g.now, g.later[last] = g.later[last], nil
 		g.later = g.later[:last]
 	}
-	d, g.now[0] = g.now[0], deadItem{}
-	g.now = g.now[1:]
-	return d
+	return &g.now[0]
+}
+
+// advance takes one step for the first item, and removes the item unless its line has more that is due.
+func (t *turn) advance(g *burial, by forwarder) (step lineStep) {
+	d := g.first()
+	switch {
+	case d.inLine:
+		step = d.q.forwardNext(t, d.ticket, by)
+	case by == byStop:
+		t.finishDeadLetter(d, errStopping)
+	case !d.lettered():
+		t.finishDeadLetter(d, t.drop(d))
+		g.growth--
+	case d.Entry.Msg != nil: // it bypasses the line, or a policy has just added the exchange
+		step = lineStep{found: true, size: d.Entry.Size}
+		t.forward(d, nil)
+	default: // only a line reads from disk
+		d.q.mu.Lock()
+		*d = d.q.lineUp(t, &d.Dead)
+		d.q.mu.Unlock()
+		step.more = true
+	}
+	if step.found {
+		g.growth--
+	}
+	if !step.more {
+		*d = deadItem{}
+		g.now = g.now[1:]
+	}
+	return step
 }
 
 // burySome publishes dead letters of g until it reaches limit or a step of the backlog.
@@ -92,17 +132,14 @@ func (t *turn) burySome(g *burial, limit int) {
 	// Leaving them to upkeep would let a wide fanout into full queues build an unbounded backlog.
 	drops, enqueues := 4*flow.TurnBudget, t.enqueues+flow.TurnBudget
 	for bytes, step := int64(0), t.b.backlog.Step(); limit > 0 && drops > 0 && bytes < step && t.enqueues < enqueues && !g.done(); drops-- {
-		d := g.pop()
-		if d.lettered() {
+		t.bypassesLines = g.explodes()
+		taken := t.advance(g, byTicket)
+		t.bypassesLines = false
+		if taken.found {
 			limit--
-			bytes += int64(d.Entry.Size)
-			later, err := t.loadDeadLetter(&d)
-			if !later {
-				t.forward(&d, err)
-			}
-		} else {
-			t.finishDeadLetter(&d, t.drop(&d))
+			bytes += int64(taken.size)
 		}
+		g.growth += len(t.dead)
 		g.next = append(g.next, t.dead...)
 		clear(t.dead)
 		t.dead = t.dead[:0]
@@ -111,7 +148,15 @@ func (t *turn) burySome(g *burial, limit int) {
 
 // forward publishes and settles a dead letter, or retains it if loading it gave an error.
 func (t *turn) forward(d *deadItem, err error) {
-	if s := d.q.settings.Load(); err == nil && s.DeadLetterExchange != nil {
+	s := d.q.settings.Load()
+	switch {
+	case err != nil:
+	case s.DeadLetterExchange == nil:
+		err = t.drop(d)
+	case d.Entry.Msg == nil: // a policy has added the exchange since the line skipped the read
+		err = errBehind
+		d.q.line.Obstacles.NoteUnknown()
+	default:
 		if d.q.role == roleHolder {
 			err = t.routeHeld(d)
 		} else {
@@ -119,8 +164,9 @@ func (t *turn) forward(d *deadItem, err error) {
 		}
 		t.b.pager.grew(int64(d.Entry.Size) + messageCost)
 		t.b.upkeep.deadLetters.Add(int64(d.Entry.Size) + messageCost)
-	} else if err == nil { // a policy has removed the exchange during the read
-		err = t.drop(d)
+		if err == ErrNoSpace && d.ordered {
+			d.q.line.Obstacles.NoteUnknown()
+		}
 	}
 	t.finishDeadLetter(d, err)
 }
@@ -154,8 +200,8 @@ func (t *turn) finishDeadLetter(d *deadItem, err error) {
 	}
 	switch {
 	case err == nil:
-		if e.Death != 0 && q.retrying == 0 {
-			q.scheduleDeadLetterRetry(t.mono) // the target accepts messages again
+		if e.Death != 0 {
+			q.line.Retry.CountForwarded()
 		}
 		label := d.label()
 		q.removeAs(t, e, Removal(d.Reason), &label)
@@ -202,7 +248,12 @@ func checkTargets(queues []*Queue, exchange string, size int) error {
 	return nil
 }
 
-func targetFull(q *Queue) error { return fmt.Errorf("target queue '%s' is full", q.name) }
+// targetFullError is the name of a queue that refuses a dead letter.
+type targetFullError string
+
+func (e targetFullError) Error() string { return fmt.Sprintf("target queue '%s' is full", string(e)) }
+
+func targetFull(q *Queue) error { return targetFullError(q.name) }
 
 var reasons = [...]string{
 	queue.Rejected: "rejected", queue.Expired: "expired", queue.MaxLen: "maxlen", queue.DeliveryLimit: "delivery_limit",
@@ -262,6 +313,10 @@ func (r *deadRoute) deadLetterOf(b *Broker, m *message.Message) *message.Message
 // deadLetter publishes one message to its queue's dead-letter exchange. An error means that the
 // queue must keep the message. Under the at-most-once strategy a missing or full target is not an error.
 func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
+	err = t.checkOrder(d, s)
+	if err != nil {
+		return err
+	}
 	route, err := routeDeadLetter(d, s, t.now, nil)
 	if err != nil {
 		return err
@@ -272,6 +327,10 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 	}
 	if s.AtLeastOnce() {
 		if err := checkTargets(kept, exchange, len(m.Body())); err != nil {
+			d.noteTargets(kept)
+			if len(kept) == 0 {
+				d.noteUnroutable(s)
+			}
 			return err
 		}
 	}
@@ -281,8 +340,8 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 	out := route.deadLetterOf(b, m)
 	pub := publish{msg: out, queues: kept, claims: route.claims, dead: true}
 	if !t.reservePublish(&pub) {
-		if d.Entry.Seq == 0 { // a refused publish has no queue to wait in
-			b.disk.addOwn(pub)
+		if d.Entry.Seq == 0 {
+			d.awaitSpace(pub)
 			return nil
 		}
 		out.Release()
@@ -305,8 +364,10 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 		}
 	case t.refused[0].why != taken:
 		err = targetFull(t.refused[0].q)
+		d.noteTargets(kept)
 	case allGone(kept):
 		err = errors.New("the target queue was deleted")
+		d.noteTargets(kept)
 	}
 	return err
 }
@@ -346,9 +407,12 @@ func (t *turn) addDead(d deadItem) {
 	t.dead = append(t.dead, d)
 }
 
-// recycleDeadList takes a list whose items have all been popped, which zeroes them.
-func recycleDeadList(list []deadItem) {
-	if len(list) > longDeadList && cap(list) <= 4*flow.TurnBudget {
+// recycleDeadList takes a list whose items have all been served, which zeroes them.
+func (t *turn) recycleDeadList(list []deadItem) {
+	switch {
+	case cap(list) <= 2*longDeadList:
+		t.dead = list[:0]
+	case cap(list) <= 4*flow.TurnBudget:
 		deadLists.Put(new(list[:0]))
 	}
 }

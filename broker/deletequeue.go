@@ -98,6 +98,7 @@ func (b *Broker) deleteQueueIf(q *Queue, t *turn, by deleter, ok func() *Error) 
 	left := q.newSweep(q.sm.Close(), RemovedQueueDeleted, q.deletionLabel())
 	q.page(t)
 	q.adopt(t)
+	q.wakeLine(t)
 	n := left.backlog.Len()
 	if q.IsStream() {
 		n = q.ready()

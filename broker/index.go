@@ -64,8 +64,12 @@ func (x storeIndex) Capture(newState func(id uint64) *store.QueueState) error {
 		inLockedGroups(queues, false, func(_ int, group []*Queue) {
 			found := held(group, func(i int, s *slot) { states[group[i]].AddUnacked(group[i].afterCrash(s.Entry)) })
 			for i, q := range group {
-				for _, d := range q.unreadDead() {
-					states[q].AddUnacked(d.Entry)
+				inLine := 0
+				for e := range q.line.All() {
+					if e.Seq != 0 { // not a refused publish
+						states[q].AddUnacked(*e)
+						inLine++
+					}
 				}
 				for _, o := range q.orphans {
 					if o.label.Reason != notKept { // its mark follows
@@ -74,7 +78,7 @@ func (x storeIndex) Capture(newState func(id uint64) *store.QueueState) error {
 				}
 				switch {
 				case q.gone():
-				case q.trash.sweeps > 0 || q.limbo > len(q.unreadDead()) || found[i] != q.sm.Unacked():
+				case q.trash.sweeps > 0 || q.limbo > inLine || found[i] != q.sm.Unacked():
 					states[q].Reset()
 					busy = append(busy, q)
 				case q.quorum:

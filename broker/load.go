@@ -22,7 +22,6 @@ type queueReads struct {
 	window      *readahead.Window
 	dispatchDue bool          // a fetch will dispatch the queue
 	lateNote    chan headNote // of a read for Queue.Head that has timed out and is still running
-	dead        unreadDeadLetters
 }
 
 func (q *Queue) reading() *queueReads {

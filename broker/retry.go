@@ -3,6 +3,7 @@ package broker
 import (
 	"errors"
 
+	"github.com/firemq/firemq/broker/internal/deadletters"
 	"github.com/firemq/firemq/broker/queue"
 
 	"github.com/firemq/firemq/broker/internal/store"
@@ -12,8 +13,8 @@ import (
 // timer retries the operation until it succeeds.
 const (
 	readRetryMillis       = 200
-	deadLetterRetryMillis = 1000
-	deadLetterRetryBatch  = 1024
+	deadLetterRetryMillis = deadletters.RetryMillis
+	deadLetterRetryBatch  = deadletters.RetryBatch
 	stateItemBytes        = 32 // upper estimate
 )
 
@@ -81,11 +82,12 @@ func (q *Queue) retainDeadLetter(t *turn, d *queue.Dead, cause error) {
 	e := &d.Entry
 	q.faults.Removed(e.Seq) // consumers no longer receive it
 	dropCommitted(e, q.b.store.Committed())
-	if cause == ErrNoSpace && e.Death != 0 {
+	retry := &q.deadLine().Retry
+	if e.Death != 0 && !retry.Rotates() {
 		q.sm.RetainFirst(*e)
 	} else if state := q.sm.Retain(*d); e.Death == 0 {
 		// Millions of these could fill the space for acks. Without one, a crash requeues the message.
-		if cause != ErrNoSpace || q.b.spendDisk(stateItemBytes, recordOverdraft) {
+		if cause != ErrNoSpace && cause != errBehind || q.b.spendDisk(stateItemBytes, recordOverdraft) {
 			t.logState(q, e, state)
 		}
 		if q.retained() == 1 && q.role == roleHolder {
@@ -96,9 +98,17 @@ func (q *Queue) retainDeadLetter(t *turn, d *queue.Dead, cause error) {
 				"queue", q.name, "vhost", q.vhost, "error", cause)
 		}
 	}
-	q.faults.DeadLetterFailed(e, cause, cause == ErrNoSpace)
+	if cause != errBehind { // the operator needs the cause of the earlier one
+		q.faults.DeadLetterFailed(cause)
+	}
 	q.page(t)
-	q.scheduleDeadLetterRetry(t.mono + deadLetterRetryMillis)
+	if e.Death != 0 {
+		return // the end of the retry sets the timer
+	}
+	if _, full := cause.(targetFullError); full && q.retained() == 1 {
+		retry.Hurry()
+	}
+	q.scheduleDeadLetterRetry(t.mono + retry.Delay())
 }
 
 // retained returns the number of dead letters that q holds. q.mu must be held.
@@ -114,15 +124,39 @@ func (q *Queue) scheduleDeadLetterRetry(at int64) {
 	}
 }
 
-// retryDeadLetters hands the oldest retained dead letters to the turn. Those that fail again go to
-// the back, so an unroutable one does not block the others. Those that wait for disk space keep their
-// order. q.mu must be held.
+// retryDeadLetters hands the oldest retained dead letters to the turn. q.mu must be held.
 func (q *Queue) retryDeadLetters(t *turn) {
-	if q.retrying == 0 { // otherwise the previous batch still waits for the disk
-		q.faults.BeginRetry()
-		q.sm.Retry(deadLetterRetryBatch, buryBytes, &t.fx)
+	retry := &q.deadLine().Retry
+	if q.retrying == 0 && !retry.Running() { // otherwise the previous retry still waits for the disk
+		q.sm.Retry(retry.FirstBatch(), buryBytes, &t.fx)
 		q.retrying = len(t.fx.Dead)
 		q.apply(t)
 	}
-	q.scheduleDeadLetterRetry(t.mono + deadLetterRetryMillis)
+	if q.retrying == 0 { // a purge has removed them
+		q.wakeLine(t)
+	}
+}
+
+// beginRetry precedes the first attempt. Line.Forwarding and q.mu must be held, so that a lap counts
+// every letter that is retained before it.
+func (q *Queue) beginRetry(t *turn) {
+	rest, bytes := q.sm.Retained()
+	batches := 1 + max(int64(rest/deadLetterRetryBatch), bytes/buryBytes)
+	q.line.BeginRetry(rest, batches, t.mono)
+}
+
+// continueRetry adds the next batch of a lap to the line, or ends the retry. The locks of beginRetry must
+// be held.
+func (q *Queue) continueRetry(t *turn) {
+	q.sm.Retry(q.line.Retry.NextBatch(), buryBytes, &t.fx)
+	q.retrying = len(t.fx.Dead)
+	for i := range t.fx.Dead {
+		q.countLimbo(&t.fx.Dead[i].Entry, 1)
+		q.line.Add(&t.fx.Dead[i], nil) // the ticket that continues the retry serves it
+	}
+	t.fx.Reset()
+	if q.retrying == 0 {
+		delay := q.line.EndRetry(t.mono)
+		q.scheduleDeadLetterRetry(t.mono + delay)
+	}
 }

@@ -312,6 +312,9 @@ func (ch *Channel) conclude(t *turn, s *slot, verb Verb, requeue bool) {
 		}
 	default:
 		q.sm.Ack(s.Consumer.state(), &s.Entry)
+		if len(t.fx.Dead) > 0 { // an earlier delivery of the batch has reached its limit
+			q.apply(t)
+		}
 		q.die(t, queue.Dead{Entry: s.Entry, Reason: queue.Rejected})
 	}
 	if c := s.Consumer; c != nil && c.leaving && c.Unacked() == 0 {

@@ -145,13 +145,13 @@ func (q *Queue) expire(t *turn) {
 	if q.deleted {
 		return
 	}
-	if len(q.unreadDead()) > 0 {
-		return // nextUnread sets the timer again
+	if q.line != nil && q.line.Reading {
+		return // endReading sets the timer again
 	}
 	if q.limbo > 0 {
-		// Another turn has its dead still at hand. They go first, so that dead letters keep their order.
+		// Further dead letters would only wait behind these, where the pager does not find them.
 		wait := int64(1)
-		if q.b.upkeep.burying.Load() { // as long as the disk has no room, perhaps
+		if q.b.upkeep.burying.Load() || q.line != nil && q.line.Due() { // as long as the disk has no room, perhaps
 			wait = roomRetry.Milliseconds()
 		}
 		q.b.timers.expiry(q, t.now+wait)

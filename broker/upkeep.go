@@ -90,6 +90,7 @@ func (u *upkeep) stop() {
 	close(u.quit)
 	u.running.Wait()
 	u.b.disk.Close()
+	u.buryAll() // the dead letters that have waited behind a write that is now dropped
 }
 
 func (u *upkeep) signal() {
@@ -223,8 +224,7 @@ func (u *upkeep) buryAll() {
 			select {
 			case <-u.quit:
 				for !g.done() {
-					d := g.pop()
-					t.finishDeadLetter(&d, errStopping)
+					t.advance(&g, byStop)
 				}
 			default:
 				t.burySome(&g, sweepNow)

@@ -28,8 +28,6 @@ type FaultTracker struct {
 type faultState struct {
 	Faults
 	readBackoff  bool  // deliveries are paused until the read is retried
-	noSpace      bool  // DeadLetterError is a full disk
-	retryBlocked bool  // a dead letter of the current retry did not fit on the disk
 	dropLoggedAt int64 // monotonic ms
 	requeued     Requeued
 }
@@ -81,29 +79,8 @@ func (t *FaultTracker) ReadSucceeded(seq uint64) (recovered bool) {
 	return true
 }
 
-// DeadLetterFailed records why a dead letter is retained. noSpace means that cause is a full disk.
-func (t *FaultTracker) DeadLetterFailed(e *queue.Entry, cause error, noSpace bool) {
-	f := t.ensure()
-	f.DeadLetterError, f.noSpace = cause, noSpace
-	if noSpace && e.Death != 0 {
-		f.retryBlocked = true
-	}
-}
-
-// BeginRetry starts a new attempt to forward the retained dead letters.
-func (t *FaultTracker) BeginRetry() { t.ensure().retryBlocked = false }
-
-// MustWait reports whether the dead letter e would overtake another that waits for disk space.
-func (t *FaultTracker) MustWait(e *queue.Entry, retained int) bool {
-	switch f := t.state; {
-	case e.Death != 0: // e is part of a retry
-		return f != nil && f.retryBlocked
-	case f == nil || f.DeadLetterError == nil: // recovery restores dead letters without their cause
-		return retained > 0
-	default:
-		return f.noSpace && retained > 0
-	}
-}
+// DeadLetterFailed records why a dead letter is retained.
+func (t *FaultTracker) DeadLetterFailed(cause error) { t.ensure().DeadLetterError = cause }
 
 // CountCorrupt counts a message that is lost to a damaged record.
 func (t *FaultTracker) CountCorrupt() { t.ensure().Corrupt++ }

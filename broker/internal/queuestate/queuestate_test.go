@@ -59,27 +59,6 @@ func TestReadErrorIsLoggedOnce(t *testing.T) {
 	}
 }
 
-func TestDeadLettersWaitOnlyForDiskSpace(t *testing.T) {
-	var f FaultTracker
-	fresh, retried, err := new(queue.Entry), &queue.Entry{Death: 1}, errors.New("not forwarded")
-	expect := func(when string, freshWaits, retriedWaits bool) {
-		t.Helper()
-		got := [...]bool{f.MustWait(fresh, 1), f.MustWait(retried, 1), f.MustWait(fresh, 0)}
-		if want := [...]bool{freshWaits, retriedWaits, false}; got != want {
-			t.Errorf("%s: got %v, want %v", when, got, want)
-		}
-	}
-	expect("after recovery", true, false)
-	f.DeadLetterFailed(retried, err, false)
-	expect("unroutable", false, false)
-	f.DeadLetterFailed(fresh, err, true)
-	expect("disk full", true, false)
-	f.DeadLetterFailed(retried, err, true)
-	expect("disk full during a retry", true, true)
-	f.BeginRetry()
-	expect("next retry", true, false)
-}
-
 func TestDropsAreLoggedOncePerMinute(t *testing.T) {
 	var f FaultTracker
 	var logged []int

@@ -1,0 +1,102 @@
+package deadletters
+
+// maxKeys bounds the routing keys that are remembered for unroutable letters. Another key is judged by
+// the first one.
+const maxKeys = 1024
+
+// Obstacles records what the retained letters of a queue wait for. A later letter is retained too if it
+// would overtake one of them in a target. Letters for other targets pass.
+//
+// A retried letter is compared with those that have failed in the same retry, and a new one with all.
+type Obstacles struct {
+	all, retry obstacleSet
+	retrying   bool
+}
+
+type obstacleSet struct {
+	unknown  bool            // the targets of a letter are unknown
+	targets  map[string]bool // by name, so that a new declaration keeps the order
+	keys     map[string]bool // of unroutable letters
+	firstKey string
+}
+
+func (s *obstacleSet) empty() bool { return !s.unknown && len(s.targets) == 0 && len(s.keys) == 0 }
+
+func (o *Obstacles) current() *obstacleSet {
+	if o.retrying {
+		return &o.retry
+	}
+	return &o.all
+}
+
+func (o *Obstacles) note(add func(*obstacleSet)) {
+	add(&o.all)
+	if o.retrying {
+		add(&o.retry)
+	}
+}
+
+// NoteUnknown records a letter that every later one must wait for, such as one that cannot be read.
+func (o *Obstacles) NoteUnknown() {
+	o.note(func(s *obstacleSet) { s.unknown = true })
+}
+
+// NoteTarget records a target of a retained letter.
+func (o *Obstacles) NoteTarget(name string) {
+	o.note(func(s *obstacleSet) {
+		if s.targets == nil {
+			s.targets = map[string]bool{}
+		}
+		s.targets[name] = true
+	})
+}
+
+// NoteUnroutable records a retained letter whose routing key reaches no queue.
+func (o *Obstacles) NoteUnroutable(key string) {
+	o.note(func(s *obstacleSet) {
+		if s.keys == nil {
+			s.keys = map[string]bool{}
+			s.firstKey = key
+		}
+		if len(s.keys) < maxKeys {
+			s.keys[key] = true
+		}
+	})
+}
+
+// Clear is called when the queue retains nothing.
+func (o *Obstacles) Clear() {
+	if !o.all.empty() {
+		o.all = obstacleSet{}
+	}
+}
+
+// Any reports whether the next letter may have to wait.
+func (o *Obstacles) Any() bool { return !o.current().empty() }
+
+// BlocksAll reports whether the next letter must wait, whatever its targets.
+func (o *Obstacles) BlocksAll() bool { return o.current().unknown }
+
+// BlocksTarget reports whether an older letter waits for the queue.
+func (o *Obstacles) BlocksTarget(name string) bool { return o.current().targets[name] }
+
+// UnroutableKey returns the key of an older, unroutable letter, if possible the given one. The next letter
+// must wait if that key has a route by now.
+func (o *Obstacles) UnroutableKey(key string) (older string, found bool) {
+	s := o.current()
+	if s.keys[key] {
+		return key, true
+	}
+	return s.firstKey, len(s.keys) > 0
+}
+
+func (o *Obstacles) beginRetry() { o.retrying = true }
+
+// endRetry forgets obstacles only after a complete retry, because no other proves that they are gone.
+func (o *Obstacles) endRetry(complete bool) {
+	if complete {
+		o.all = o.retry
+	}
+	o.retry = obstacleSet{}
+	o.retrying = false
+}
