@@ -2,6 +2,7 @@ package broker
 
 import (
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -10,11 +11,22 @@ import (
 	"github.com/firemq/firemq/internal/seeded"
 )
 
-// lostMessages waits for the queues, in which dead letters move only forward. It returns the number
-// of messages that have left one of them without reaching another.
+// lostMessages waits until the queues have forwarded all dead letters. It returns the number of messages
+// that have left one of them without reaching another.
 func (n *testNode) lostMessages(names []string) (lost int) {
+	var queues []*Queue
 	for _, name := range names {
-		n.awaitTrimmed(name)
+		q, _ := n.b.Queue("/", name)
+		queues = append(queues, q)
+	}
+	for settled := false; !settled; {
+		before := countArrivals(queues)
+		for _, name := range names {
+			n.awaitTrimmed(name)
+		}
+		n.b.upkeep.work() // refused publishes are in no queue
+		n.b.reader.Wait()
+		settled = countArrivals(queues) == before
 	}
 	for _, e := range n.b.Trash().List(n.Conn, TrashFilter{}) {
 		lost += e.Messages
@@ -43,22 +55,24 @@ func randomBodies(r *rand.Rand, count int) (words string, bytes int) {
 
 // declareFullQueue creates a queue that has little room left, with a random kind of limit.
 func (n *testNode) declareFullQueue(r *rand.Rand, name, overflow string, targets ...string) {
+	if len(targets) == 0 {
+		n.declareNearlyFull(r, name, overflow, r.IntN(300))
+		return
+	}
+	n.declareNearlyFull(r, name, overflow, r.IntN(4), n.deadLetterToAll("after."+name, targets...))
+}
+
+// declareNearlyFull creates a queue with room for about that many further messages.
+func (n *testNode) declareNearlyFull(r *rand.Rand, name, overflow string, room int, args ...table.Field) {
 	count := oneOf(r, 0, 3, 10, 40)
 	words, bytes := randomBodies(r, count)
-	room := r.IntN(4)
-	if len(targets) == 0 {
-		room = r.IntN(300)
-	}
 	limit := number("x-max-length", int64(count+room))
 	if r.IntN(3) > 0 {
 		limit = number("x-max-length-bytes", int64(bytes+7*room))
 	}
-	args := []table.Field{limit, word("x-overflow", overflow)}
+	args = append(args, limit, word("x-overflow", overflow))
 	if r.IntN(4) == 0 {
 		args = append(args, number("x-max-priority", 2))
-	}
-	if len(targets) > 0 {
-		args = append(args, n.deadLetterToAll("after."+name, targets...))
 	}
 	n.classic(name, args...)
 	n.putPriorities(name, words)
@@ -108,32 +122,91 @@ func TestSimulationOfGuardedMovesOverMergingPaths(t *testing.T) {
 	})
 }
 
-// The queue "a" dead-letters into all others, so paths merge in each queue that a second one feeds.
-func TestSimulationOfPreviewsOverMergingPaths(t *testing.T) {
-	seeded.Each(t, 40, 500, func(t *testing.T, seed uint64) {
-		r := rand.New(rand.NewPCG(seed, 0))
-		n := newTestNode(t).useTrash(TrashOptions{})
-		names := randomQueueNames(r)
-		n.declareFullQueues(r, names, "reject-publish")
-		var action func(*Review) *Error
-		if r.IntN(2) == 0 {
-			n.declareFullQueue(r, "a", "drop-head", names[1:]...)
-			move := n.prepareMove(r)
-			move.AllowDrops = true
-			action = func(*Review) *Error {
-				_, e := n.Transfer(&move)
-				return e
-			}
-		} else {
-			n.classic("a", n.deadLetterToAll("after.a", names[1:]...))
-			words, _ := randomBodies(r, oneOf(r, 5, 40, 300))
-			n.putPriorities("a", words)
-			action = n.policyUpdate("^a$", number("max-length", 0)).Run
+// topologies returns the dead-letter targets of the queue with an index. The action overflows the first.
+var topologies = map[string]func(r *rand.Rand, names []string, i int) []string{
+	"chain": func(_ *rand.Rand, names []string, i int) []string {
+		return names[i+1 : min(i+2, len(names))]
+	},
+	"tree": func(_ *rand.Rand, names []string, i int) []string {
+		return names[min(2*i+1, len(names)):min(2*i+3, len(names))]
+	},
+	"diamond": func(_ *rand.Rand, names []string, i int) []string {
+		if i == 0 {
+			return names[1:3]
 		}
-		previewed := n.dryRun(action).Lost
-		n.ok(action(nil))
-		if lost := n.lostMessages(names); lost > previewed {
-			t.Errorf("%d messages are lost, but %d in the preview", lost, previewed)
+		next := max(i+1, 3)
+		return names[next:min(next+1, len(names))]
+	},
+	"merges": func(r *rand.Rand, names []string, i int) []string {
+		if i == 0 {
+			return names[1:]
 		}
-	})
+		return someOf(r, names[i+1:])
+	},
+	"random": func(r *rand.Rand, names []string, i int) []string {
+		return someOf(r, names[i+1:])
+	},
+	"cycle": func(r *rand.Rand, names []string, i int) []string {
+		if i == len(names)-1 {
+			return []string{oneOf(r, names...)}
+		}
+		return names[i+1 : i+2]
+	},
+	"cycles": func(r *rand.Rand, names []string, i int) []string {
+		return []string{names[(i+1)%len(names)], oneOf(r, names...)}
+	},
+}
+
+// A preview bounds the loss in every topology. It is exact unless it says otherwise.
+func TestSimulationOfPreviews(t *testing.T) {
+	for topology, targetsOf := range topologies {
+		t.Run(topology, func(t *testing.T) {
+			seeded.Each(t, 15, 300, func(t *testing.T, seed uint64) {
+				r := rand.New(rand.NewPCG(seed, 0))
+				n := newTestNode(t).useTrash(TrashOptions{})
+				names := randomQueueNames(r)
+				action := n.prepareOverflow(r, names)
+				for i, name := range names {
+					for _, target := range targetsOf(r, names, i) {
+						n.ok(n.BindQueue(target, "after."+name, "", nil))
+					}
+				}
+				preview := n.dryRun(action)
+				effects, _ := preview.Effects()
+				n.ok(action(nil))
+				lost := n.lostMessages(names)
+				exact := (topology == "chain" || topology == "tree") && !slices.ContainsFunc(effects, isUncertain)
+				if lost > preview.Lost || exact && lost != preview.Lost {
+					t.Errorf("%d messages are lost, but %d in the preview %v", lost, preview.Lost, effects)
+				}
+			})
+		})
+	}
+}
+
+func isUncertain(e Effect) bool { return e.Uncertain > 0 }
+
+// prepareOverflow declares full queues with unbound dead-letter exchanges. It returns a move or a policy
+// change that pushes messages out of the first one.
+func (n *testNode) prepareOverflow(r *rand.Rand, names []string) func(*Review) *Error {
+	for _, name := range names[1:] {
+		overflow := "drop-head"
+		if r.IntN(5) == 0 {
+			overflow = oneOf(r, "reject-publish", "reject-publish-dlx")
+		}
+		n.declareNearlyFull(r, name, overflow, r.IntN(oneOf(r, 4, 4, 300)), n.deadLetterToAll("after."+name))
+	}
+	if r.IntN(2) == 0 {
+		n.classic("a", n.deadLetterToAll("after.a"))
+		words, _ := randomBodies(r, oneOf(r, 5, 40, 300))
+		n.putPriorities("a", words)
+		return n.policyUpdate("^a$", number("max-length", oneOf[int64](r, 0, 3))).Run
+	}
+	n.declareNearlyFull(r, "a", "drop-head", r.IntN(4), n.deadLetterToAll("after.a"))
+	move := n.prepareMove(r)
+	move.AllowDrops = true
+	return func(*Review) *Error {
+		_, e := n.Transfer(&move)
+		return e
+	}
 }

@@ -40,6 +40,9 @@ type Forecast struct {
 	step        int   // counts the trims that end before the next begins; see nextStep
 	letterBytes int64 // of the dead letters so far, with letterOverhead
 
+	returning []returningLetter
+	amplifies bool // a dead letter has had several targets, or a target that can make several of it
+
 	transfer Transfer         // zero for other actions
 	latest   *message.Message // the message that a guarded transfer is adding
 
@@ -56,7 +59,7 @@ type Queue struct {
 	trial    *queue.Trial // nil until a message may have to leave
 	room     StreamRoom   // of a stream that receives messages
 	arrivals arrivalOrder
-	// busy means that the forecast does not follow dead letters into it. It is either part of a cycle,
+	// busy means that the forecast cannot follow dead letters into it now. It is either part of a cycle,
 	// which would recurse once for each message, or a bounded queue that a transfer is emptying.
 	busy bool
 
@@ -115,6 +118,7 @@ func (f *Forecast) Of(q Source) *Queue {
 
 // Report ends the forecast, and passes the effect on each queue to add.
 func (f *Forecast) Report(add func(inventory.Effect)) {
+	f.followCycles()
 	for _, p := range f.order {
 		if p.room != nil && p.room.Exceeded() {
 			p.Note("The loss is an estimate, because a stream removes whole segments.")
@@ -255,7 +259,8 @@ func (p *Queue) remove(batch []queue.Dead) {
 	}
 	p.busy = true
 	for i := range batch {
-		forwarded, certain := p.deadLetter(&batch[i])
+		source := p.trial.SourceOf(&batch[i].Entry, p.f.intern(lineage{root: p.q}))
+		forwarded, certain := p.deadLetter(source, batch[i].Reason)
 		if forwarded || certain && p.settings.AtLeastOnce() { // which retains it until a target accepts it
 			p.DeadLettered++
 			if !forwarded {
@@ -280,12 +285,11 @@ func (p *Queue) route(m *message.Message, reason queue.Reason) (Route, error) {
 }
 
 // deadLetter adds a message to the queues that its dead letter would reach.
-func (p *Queue) deadLetter(d *queue.Dead) (forwarded, certain bool) {
+func (p *Queue) deadLetter(source queue.Source, reason queue.Reason) (forwarded, certain bool) {
 	f := p.f
 	if f.Rerouted || time.Now().After(f.Deadline) {
 		return false, false
 	}
-	source := p.trial.SourceOf(&d.Entry, f.intern(lineage{root: p.q}))
 	m := f.load(source)
 	if m == nil && f.latest != nil { // a consumer has taken it, so another message can die in its place
 		m = f.latest
@@ -295,36 +299,60 @@ func (p *Queue) deadLetter(d *queue.Dead) (forwarded, certain bool) {
 		return false, false
 	}
 	defer m.Release()
-	f.letterBytes += int64(d.Entry.Size) + letterOverhead
-	source.Lineage = f.intern(lineage{parent: source.Lineage, via: p, reason: d.Reason})
-	route, err := p.q.RouteDeadLetter(m, d.Reason, p.settings, f.now, f.Keys)
+	f.letterBytes += int64(len(m.Body())) + letterOverhead
+	source.Lineage = f.intern(lineage{parent: source.Lineage, via: p, reason: reason})
+	route, err := p.q.RouteDeadLetter(m, reason, p.settings, f.now, f.Keys)
 	if err != nil {
 		return false, false
 	}
 	certain = true
+	f.amplifies = f.amplifies || len(route.Targets) > 1
+	var cyclic []*Queue
 	for _, q := range route.Targets {
 		target := f.Of(q)
-		if !target.busy {
-			target.noteArrival(p, m)
-		}
 		p.feedsBounded = p.feedsBounded || target.Bounded() || q.IsLimitedStream()
-		overflow := target.settings.Config.Overflow
+		f.amplifies = f.amplifies || target.settings.Config.MaxBytes != queue.None || target.forwardsRefused()
 		switch {
 		case target.busy:
 			certain = false
+			if q != f.transfer.From {
+				cyclic = append(cyclic, target)
+			}
 		case target.Kind == inventory.Stream:
+			target.noteArrival(p, m)
 			target.storeDeadLetter(route)
 			forwarded = true
-		case overflow == queue.DropHead || target.HasRoom(len(m.Body())):
-			target.Inspect(p.q, m, false)
-			target.force(m, source)
+		case target.offer(p, m, source, len(route.Targets)):
 			forwarded = true
-		default:
-			target.arrivals.noteRefusal(len(route.Targets))
-			if overflow == queue.RejectPublishDLX && target.settings.DeadLetterExchange != nil {
-				certain = false
-			}
+		case target.forwardsRefused():
+			certain = false
 		}
 	}
+	if cyclic != nil && !f.Guarded() && len(f.returning) < maxReturning {
+		f.returning = append(f.returning, returningLetter{p, source, cyclic, len(route.Targets), !forwarded})
+	}
 	return forwarded, certain
+}
+
+// offer reports whether the queue accepts a dead letter that has that many targets.
+func (p *Queue) offer(feeder *Queue, m *message.Message, source queue.Source, targets int) bool {
+	p.noteArrival(feeder, m)
+	if p.settings.Config.Overflow == queue.DropHead || p.HasRoom(len(m.Body())) {
+		p.Inspect(feeder.q, m, false)
+		p.force(m, source)
+		return true
+	}
+	p.arrivals.noteRefusal(targets)
+	if p.forwardsRefused() && !p.f.Guarded() { // a guarded transfer stops here
+		p.busy = true
+		p.deadLetter(source, queue.MaxLen) // the feeder counts the letter, and its targets their own losses
+		p.busy = false
+		p.forwardAllIfUnordered()
+	}
+	return false
+}
+
+// forwardsRefused reports whether the queue dead-letters the messages that it refuses.
+func (p *Queue) forwardsRefused() bool {
+	return p.settings.Config.Overflow == queue.RejectPublishDLX && p.settings.DeadLetterExchange != nil
 }

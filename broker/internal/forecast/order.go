@@ -1,12 +1,15 @@
 package forecast
 
 import (
+	"time"
+
 	"github.com/firemq/firemq/broker/internal/inventory"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 )
 
-// If the dead letters of one step reach a queue over several paths, disk reads decide their order.
+// The dead letters of one queue keep their order. If those of one step reach a queue over several
+// paths, disk reads decide how they interleave.
 // The order decides which messages a full queue removes or refuses. A forecast runs one order, and
 // this file extends its result to an upper bound for all orders.
 
@@ -24,7 +27,6 @@ type arrivalOrder struct {
 	feeder  *Queue // of the latest one; nil for a transfer
 	step    int    // Forecast.step at that time
 	unknown bool
-	relays  bool // it has received dead letters
 
 	priority        int  // of the latest one; -1 if it has none
 	mixedPriorities bool // and the queue sorts by them
@@ -55,18 +57,10 @@ func (p *Queue) noteArrival(feeder *Queue, m *message.Message) {
 	}
 	o.mixedPriorities = o.mixedPriorities || o.offered > 0 && o.priority != priority
 	merges := o.offered > 0 && o.step == p.f.step && o.feeder != feeder
-	o.unknown = o.unknown || merges || feeder != nil && feeder.forwardsUnordered()
-	o.relays = o.relays || feeder != nil
+	o.unknown = o.unknown || merges || feeder != nil && feeder.arrivals.unknown
 	o.feeder, o.step, o.priority = feeder, p.f.step, priority
 	o.offered++
 	o.largest = max(o.largest, len(m.Body()))
-}
-
-// forwardsUnordered reports whether the order of the queue's dead letters is unknown. Several goroutines
-// can forward those of a relay, so a few can overtake others. A guard must allow for that. A preview
-// keeps the exact count of the usual order, and reports the queue's messages as at risk.
-func (p *Queue) forwardsUnordered() bool {
-	return p.arrivals.unknown || p.arrivals.relays && p.f.Guarded()
 }
 
 func (o *arrivalOrder) noteRemoval(e *queue.Entry) {
@@ -99,9 +93,48 @@ func (p *Queue) emptyTrial(dead func([]queue.Dead)) {
 // The targets then receive everything that they can receive in any order.
 func (p *Queue) forwardAllIfUnordered() {
 	o := &p.arrivals
-	if o.decidesRemovals() && p.settings.DeadLetterExchange != nil && p.settings.Config.Overflow == queue.DropHead {
+	displaces := o.decidesRemovals() && p.settings.DeadLetterExchange != nil && p.settings.Config.Overflow == queue.DropHead
+	if displaces || p.forwardsRefused() && p.unorderedRefusals() > 0 {
 		o.emptied = true
 		p.emptyTrial(p.remove)
+	}
+}
+
+// returningLetter is a dead letter whose targets were still removing messages, so it closes a cycle.
+type returningLetter struct {
+	feeder  *Queue
+	source  queue.Source
+	cyclic  []*Queue
+	targets int  // including the others
+	lost    bool // no other target has accepted it, so its feeder counts it as lost and uncertain
+}
+
+// maxReturning bounds the memory of Forecast.returning. Further letters remain lost and uncertain.
+const maxReturning = 1 << 18
+
+// followCycles adds the returning letters to their targets, in an unknown order. That is unnecessary if
+// each of them can cause only one loss, because each is counted as one.
+func (f *Forecast) followCycles() {
+	for f.amplifies && len(f.returning) > 0 && time.Now().Before(f.Deadline) {
+		last := len(f.returning) - 1 // depth first, which bounds the list
+		letter := f.returning[last]
+		f.returning = f.returning[:last]
+		m := f.load(letter.source)
+		if m == nil {
+			continue
+		}
+		accepted := false
+		for _, target := range letter.cyclic {
+			target.arrivals.unknown = true
+			took := target.offer(letter.feeder, m, letter.source, letter.targets)
+			accepted = accepted || took
+		}
+		m.Release()
+		if p := letter.feeder; accepted && letter.lost && p.Uncertain > 0 {
+			p.Lost[inventory.Ready]--
+			p.Uncertain--
+			p.DeadLettered++
+		}
 	}
 }
 

@@ -27,6 +27,35 @@ func TestMergingPathsCountTheWorstOrder(t *testing.T) {
 	}
 }
 
+func TestLettersThatCanCauseSeveralLossesAreFollowed(t *testing.T) {
+	for _, c := range []struct{ name, queues, want string }{
+		{
+			"refused into a byte limit",
+			"a has=x size=3; b max=0 overflow=reject-publish-dlx dlx=c; c has=uvw max-length-bytes=3",
+			"a loses 1, a may forward 1, c loses 3",
+		},
+		{
+			"cycle with a byte limit",
+			"a has=x size=3; b has=uvw max-length-bytes=3 dlx=a",
+			"a forwards 1, a loses 3, b forwards 3",
+		},
+	} {
+		f := New(1)
+		changePolicies(f, topology(c.queues), "a max=0 dlx=b:xxx")
+		if got := summary(f); got != c.want {
+			t.Errorf("%s: got %q, want %q", c.name, got, c.want)
+		}
+	}
+}
+
+// The relay b forwards u and then v, so c keeps v and only u needs a target.
+func TestGuardReliesOnTheOrderOfARelay(t *testing.T) {
+	_, moved := move(topology("from has=vw; a max=0 dlx=b; b has=u max=1 dlx=c; c max=1 dlx=d:u; d"))
+	if moved != 2 {
+		t.Errorf("the guard has stopped after %d of 2 messages", moved)
+	}
+}
+
 func TestTrimsAfterALargeOneHaveNoOrder(t *testing.T) {
 	const size = 1 << 20
 	for _, c := range []struct{ large, lost int }{{2, 2}, {maxOrderedBytes / size, maxOrderedBytes/size + 2}} {
