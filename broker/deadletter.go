@@ -299,9 +299,16 @@ func routeDeadLetter(d *deadItem, s *policy.Settings, now int64, trial dedup.Tri
 	return deadRoute{queues, *s.DeadLetterExchange, keys[0], blind, &p, len(deaths), routed.Claims}, nil
 }
 
+// propertyBufferBytes has room for the usual properties with a few deaths. Larger ones allocate.
+const propertyBufferBytes = 2 << 10
+
+var propertyBuffers = sync.Pool{New: func() any { return new([propertyBufferBytes]byte) }}
+
 // deadLetterOf returns the copy of m that the targets receive.
 func (r *deadRoute) deadLetterOf(b *Broker, m *message.Message) *message.Message {
-	props := b.reencode(m, r.properties)
+	buffer := propertyBuffers.Get().(*[propertyBufferBytes]byte)
+	defer propertyBuffers.Put(buffer)
+	props := b.reencodeInto(buffer[:0], m, r.properties)
 	a := m.Attributes
 	a.HasHeaders, a.Delay = true, 0
 	headers.SetOwnDeaths(&a, r.deaths)

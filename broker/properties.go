@@ -16,10 +16,15 @@ func (b *Broker) Codec(m *message.Message) message.Codec { return b.codecs[m.Enc
 // reencode returns m's properties after the broker has decoded them into p and changed p. An
 // AMQP 1.0 message keeps its bare message and gets the changes as annotations.
 func (b *Broker) reencode(m *message.Message, p *table.Properties) []byte {
+	return b.reencodeInto(nil, m, p)
+}
+
+// reencodeInto is reencode with an empty buffer that the result may use.
+func (b *Broker) reencodeInto(buffer []byte, m *message.Message, p *table.Properties) []byte {
 	if m.Encoding == message.AMQP10 {
 		return amqp10.Update(m.Props(), p, b.opt.Now())
 	}
-	return b.codecs[m.Encoding].Append(nil, p)
+	return b.codecs[m.Encoding].Append(buffer, p)
 }
 
 // copyWith returns a copy of m with other attributes and properties.
