@@ -56,7 +56,8 @@ func TestDeadLettersThatMultiplyComeInPieces(t *testing.T) {
 	}
 }
 
-// In a cycle, the order of each queue's dead letters would need memory for a whole generation of copies.
+// In a cycle, the order of each queue's dead letters would need memory for a whole generation of
+// copies.
 func TestDeadLettersThatMultiplyTakeBoundedMemory(t *testing.T) {
 	const queues = 12
 	b := memoryBroker(t, Options{})

@@ -29,9 +29,9 @@ const (
 // exchange, if it has one, and is then settled where it was. One that cannot be forwarded
 // is retained: see retry.go.
 //
-// Each queue's line keeps the order of its dead letters: see deadletterline.go. What dies by such a publish
-// follows behind what has died already. So of a message that reached several queues the copy with fewer
-// deaths comes first, as it does in RabbitMQ, whose queues work side by side.
+// Each queue's line keeps the order of its dead letters: see deadletterline.go. What dies by such a
+// publish follows behind what has died already. So of a message that reached several queues the
+// copy with fewer deaths comes first, as it does in RabbitMQ, whose queues work side by side.
 func (t *turn) bury() {
 	g := burial{now: t.dead}
 	t.dead = nil
@@ -66,9 +66,10 @@ type burial struct {
 	growth    int // messages that have died by its dead letters, minus those dead letters
 }
 
-// maxOrderedDepth bounds burial.later for dead letters that multiply. In a cycle, a ticket in next also
-// stands for the older letters of its queue, so the order would defeat the bound of a burial. Beyond this
-// depth, new dead letters therefore bypass their lines, instead of filling the memory with n! copies.
+// maxOrderedDepth bounds burial.later for dead letters that multiply. In a cycle, a ticket in next
+// also stands for the older letters of its queue, so the order would defeat the bound of a burial.
+// Beyond this depth, new dead letters therefore bypass their lines, instead of filling the memory
+// with n! copies.
 const maxOrderedDepth = 8
 
 func (g *burial) explodes() bool {
@@ -96,7 +97,8 @@ func (g *burial) first() *deadItem {
 	return &g.now[0]
 }
 
-// advance takes one step for the first item, and removes the item unless its line has more that is due.
+// advance takes one step for the first item, and removes the item unless its line has more that is
+// due.
 func (t *turn) advance(g *burial, by forwarder) (step lineStep) {
 	d := g.first()
 	switch {

@@ -34,7 +34,8 @@ func (q *Queue) lineUp(t *turn, d *queue.Dead) deadItem {
 	return deadItem{q: q, inLine: true, ticket: q.deadLine().Add(d, t.batch.deadLetterGate())}
 }
 
-// wakeLine lets the turn forward the dead letters that have waited for retained ones. q.mu must be held.
+// wakeLine lets the turn forward the dead letters that have waited for retained ones. q.mu must be
+// held.
 func (q *Queue) wakeLine(t *turn) {
 	if q.line != nil && q.line.Due() {
 		t.addDead(deadItem{q: q, inLine: true})
@@ -57,9 +58,10 @@ type lineStep struct {
 	more  bool // the caller must call again
 }
 
-// forwardNext forwards or retains the oldest letter that is due. It can wait while another goroutine does
-// that for one letter. So when it reports no more, the ticket's letter is in its targets, unless the line
-// waits for the disk or a transaction. q.line must be set, and no lock is held.
+// forwardNext forwards or retains the oldest letter that is due. It can wait while another
+// goroutine does that for one letter. So when it reports no more, the ticket's letter is in its
+// targets, unless the line waits for the disk or a transaction. q.line must be set, and no lock is
+// held.
 func (q *Queue) forwardNext(t *turn, ticket deadletters.Ticket, by forwarder) (step lineStep) {
 	l := q.line
 	l.Forwarding.Lock()
@@ -123,8 +125,8 @@ func (q *Queue) nextDue(t *turn) *queue.Dead {
 	return head
 }
 
-// loadDead gives the next letter its message, or reports that a fetch will call forwardUnread. An error
-// means that the queue must retain the letter. Both locks must be held.
+// loadDead gives the next letter its message, or reports that a fetch will call forwardUnread. An
+// error means that the queue must retain the letter. Both locks must be held.
 func (q *Queue) loadDead(t *turn, e *queue.Entry, by forwarder) (ready bool, err error) {
 	l := q.line
 	switch {
@@ -177,8 +179,9 @@ func (q *Queue) endReading(t *turn) {
 	}
 }
 
-// awaitSpace hands over a refused publish that does not fit on the disk, because it has no queue to wait
-// in. The line waits for it, and the memory alarm bounds the publishes that are refused meanwhile.
+// awaitSpace hands over a refused publish that does not fit on the disk, because it has no queue to
+// wait in. The line waits for it, and the memory alarm bounds the publishes that are refused
+// meanwhile.
 func (d *deadItem) awaitSpace(p publish) {
 	q := d.q
 	if !d.ordered {
@@ -192,11 +195,12 @@ func (d *deadItem) awaitSpace(p publish) {
 	})
 }
 
-// mayOvertake reports whether retained letters could be ahead of d. Line.Forwarding is held if d is ordered.
+// mayOvertake reports whether retained letters could be ahead of d. Line.Forwarding is held if d is
+// ordered.
 func (d *deadItem) mayOvertake() bool { return d.ordered && d.q.line.Obstacles.Any() }
 
-// checkOrder returns errBehind if a dead letter would overtake a retained one in any target. It routes on
-// trial, because a deduplication exchange would otherwise drop the letter at its retry.
+// checkOrder returns errBehind if a dead letter would overtake a retained one in any target. It
+// routes on trial, because a deduplication exchange would otherwise drop the letter at its retry.
 func (t *turn) checkOrder(d *deadItem, s *policy.Settings) error {
 	if !d.mayOvertake() {
 		return nil
@@ -218,7 +222,8 @@ func (t *turn) checkOrder(d *deadItem, s *policy.Settings) error {
 // waitsFor reports whether an older letter is retained for the target. d must be ordered.
 func (d *deadItem) waitsFor(target *Queue) bool { return d.q.line.Obstacles.BlocksTarget(target.name) }
 
-// hasDeadRoute reports whether a dead letter with that routing key and no headers would reach a queue.
+// hasDeadRoute reports whether a dead letter with that routing key and no headers would reach a
+// queue.
 func (q *Queue) hasDeadRoute(s *policy.Settings, key string) bool {
 	if s.DeadLetterKey != nil {
 		key = *s.DeadLetterKey
@@ -237,8 +242,8 @@ func (d *deadItem) noteTargets(targets []*Queue) {
 	}
 }
 
-// noteUnroutable is noteTargets for a letter without a target. If its key has a route, the cause is a
-// cycle or a header. No retry may ever forward such a letter, so no other must wait for it.
+// noteUnroutable is noteTargets for a letter without a target. If its key has a route, the cause is
+// a cycle or a header. No retry may ever forward such a letter, so no other must wait for it.
 func (d *deadItem) noteUnroutable(s *policy.Settings) {
 	key := string(d.Entry.Msg.Key())
 	if d.ordered && !d.q.hasDeadRoute(s, key) {

@@ -11,8 +11,8 @@ import (
 	"github.com/firemq/firemq/internal/seeded"
 )
 
-// lostMessages waits until the queues have forwarded all dead letters. It returns the number of messages
-// that have left one of them without reaching another.
+// lostMessages waits until the queues have forwarded all dead letters. It returns the number of
+// messages that have left one of them without reaching another.
 func (n *testNode) lostMessages(names []string) (lost int) {
 	var queues []*Queue
 	for _, name := range names {
@@ -122,7 +122,8 @@ func TestSimulationOfGuardedMovesOverMergingPaths(t *testing.T) {
 	})
 }
 
-// topologies returns the dead-letter targets of the queue with an index. The action overflows the first.
+// topologies returns the dead-letter targets of the queue with an index. The action overflows the
+// first.
 var topologies = map[string]func(r *rand.Rand, names []string, i int) []string{
 	"chain": func(_ *rand.Rand, names []string, i int) []string {
 		return names[i+1 : min(i+2, len(names))]
@@ -186,8 +187,8 @@ func TestSimulationOfPreviews(t *testing.T) {
 
 func isUncertain(e Effect) bool { return e.Uncertain > 0 }
 
-// prepareOverflow declares full queues with unbound dead-letter exchanges. It returns a move or a policy
-// change that pushes messages out of the first one.
+// prepareOverflow declares full queues with unbound dead-letter exchanges. It returns a move or a
+// policy change that pushes messages out of the first one.
 func (n *testNode) prepareOverflow(r *rand.Rand, names []string) func(*Review) *Error {
 	for _, name := range names[1:] {
 		overflow := "drop-head"

@@ -137,16 +137,16 @@ func (q *Queue) retryDeadLetters(t *turn) {
 	}
 }
 
-// beginRetry precedes the first attempt. Line.Forwarding and q.mu must be held, so that a lap counts
-// every letter that is retained before it.
+// beginRetry precedes the first attempt. Line.Forwarding and q.mu must be held, so that a lap
+// counts every letter that is retained before it.
 func (q *Queue) beginRetry(t *turn) {
 	rest, bytes := q.sm.Retained()
 	batches := 1 + max(int64(rest/deadLetterRetryBatch), bytes/buryBytes)
 	q.line.BeginRetry(rest, batches, t.mono)
 }
 
-// continueRetry adds the next batch of a lap to the line, or ends the retry. The locks of beginRetry must
-// be held.
+// continueRetry adds the next batch of a lap to the line, or ends the retry. The locks of
+// beginRetry must be held.
 func (q *Queue) continueRetry(t *turn) {
 	q.sm.Retry(q.line.Retry.NextBatch(), buryBytes, &t.fx)
 	q.retrying = len(t.fx.Dead)

@@ -94,8 +94,8 @@ func (c deadLetterCase) run(t *testing.T, queueType string) {
 	c.expectInOrder(t, letters)
 }
 
-// expectInOrder compares each publisher's messages. A message leaves the head when it is delivered, and the
-// queue when it is rejected, so rejected messages have an order only among themselves.
+// expectInOrder compares each publisher's messages. A message leaves the head when it is delivered,
+// and the queue when it is rejected, so rejected messages have an order only among themselves.
 func (c deadLetterCase) expectInOrder(t *testing.T, letters <-chan amqp.Delivery) {
 	type sequence struct {
 		publisher byte
@@ -132,7 +132,8 @@ func consume(t *testing.T, b *brokertest.Broker, queue string, prefetch int) <-c
 	return must.Get(ch.Consume(queue, "", false, false, false, false, nil))(t)
 }
 
-// publishNumbered starts the publishers. They mix sizes, and delivery modes unless all must be persistent.
+// publishNumbered starts the publishers. They mix sizes, and delivery modes unless all must be
+// persistent.
 func publishNumbered(t *testing.T, b *brokertest.Broker, persistent bool) *sync.WaitGroup {
 	running := new(sync.WaitGroup)
 	for publisher := range deadLetterPublishers {
@@ -168,7 +169,8 @@ func publishSequence(ch *amqp.Channel, publisher byte, persistent bool) error {
 	return nil
 }
 
-// keepBusy occupies every core until the test ends, so that the kernel preempts the broker's threads.
+// keepBusy occupies every core until the test ends, so that the kernel preempts the broker's
+// threads.
 func keepBusy(t *testing.T) {
 	ctx := t.Context()
 	var running sync.WaitGroup

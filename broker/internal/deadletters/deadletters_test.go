@@ -75,7 +75,8 @@ func BenchmarkLine(b *testing.B) {
 	}
 }
 
-// retry runs a retry that begins with one letter. It reports whether that was a lap, and the next delay.
+// retry runs a retry that begins with one letter. It reports whether that was a lap, and the next
+// delay.
 func retry(l *Line, rest int, mono int64, attempt func()) (lap bool, delay int64) {
 	l.Add(retried(1), nil)
 	l.BeginRetry(rest, 10, mono)

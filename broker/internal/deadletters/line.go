@@ -1,19 +1,21 @@
-// Package deadletters keeps the dead letters of one queue in the order in which the queue removed them.
+// Package deadletters keeps the dead letters of one queue in the order in which the queue removed
+// them.
 //
-// Any goroutine can remove a message, and none may forward it under the queue's lock. So the queue adds
-// each dead letter to its Line under that lock, and the goroutine gets a Ticket. Whoever presents a ticket
-// later forwards the oldest letters of the line, up to that of the ticket.
+// Any goroutine can remove a message, and none may forward it under the queue's lock. So the queue
+// adds each dead letter to its Line under that lock, and the goroutine gets a Ticket. Whoever
+// presents a ticket later forwards the oldest letters of the line, up to that of the ticket.
 //
 // Invariants:
 //
-//   - One letter of a line is forwarded at a time, under Line.Forwarding. A goroutine releases that lock
-//     after each letter and never holds two, so a cycle of queues cannot deadlock.
-//   - Nobody waits for a letter that cannot be forwarded yet. The line remembers the presented tickets,
-//     and the goroutine that ends the wait serves them.
+//   - One letter of a line is forwarded at a time, under Line.Forwarding. A goroutine releases that
+//     lock after each letter and never holds two, so a cycle of queues cannot deadlock.
+//   - Nobody waits for a letter that cannot be forwarded yet. The line remembers the presented
+//     tickets, and the goroutine that ends the wait serves them.
 //   - A retained letter is older than every new one, so a retry precedes the new letters.
 //   - A letter does not enter a queue for which an older one is retained. See Obstacles.
 //
-// The package has no clock and does no I/O. The queue's lock guards all state without another comment.
+// The package has no clock and does no I/O. The queue's lock guards all state without another
+// comment.
 package deadletters
 
 import (
@@ -45,17 +47,19 @@ type letter struct {
 	gate *Gate // nil outside a transaction
 }
 
-// Line is the dead letters that have left a queue and wait to be forwarded. The zero value is empty.
+// Line is the dead letters that have left a queue and wait to be forwarded. The zero value is
+// empty.
 type Line struct {
-	// Forwarding is held from Head until the letter is in its targets, or retained. It is taken before the
-	// topology lock and the locks of queues. Its holder never waits for the disk.
+	// Forwarding is held from Head until the letter is in its targets, or retained. It is taken
+	// before the topology lock and the locks of queues. Its holder never waits for the disk.
 	Forwarding sync.Mutex
 	Obstacles  Obstacles // guarded by Forwarding
 	Retry      Retry
 
 	Window  *readahead.Window // nil before the first read
 	Reading bool              // a fetch has taken over the line until all presented tickets are served
-	// AwaitsSpace is set while a letter that its queue cannot retain waits for disk space elsewhere.
+	// AwaitsSpace is set while a letter that its queue cannot retain waits for disk space
+	// elsewhere.
 	AwaitsSpace atomic.Bool
 
 	retried, fresh ring
@@ -79,8 +83,8 @@ func (l *Line) Present(t Ticket) { l.presented = max(l.presented, t) }
 // Due reports whether a presented ticket has not been served yet, or a retry has not ended.
 func (l *Line) Due() bool { return l.taken < l.presented || l.retried.n > 0 || l.Retry.running }
 
-// Head returns the next letter, or nil if none is due or its gate is closed. The result is valid until
-// the line changes.
+// Head returns the next letter, or nil if none is due or its gate is closed. The result is valid
+// until the line changes.
 func (l *Line) Head() *queue.Dead {
 	var head *letter
 	switch {
@@ -108,7 +112,8 @@ func (l *Line) Pop() {
 	l.taken++
 }
 
-// Behind returns the last letter of a ticket if at least n new letters precede it, and otherwise nil.
+// Behind returns the last letter of a ticket if at least n new letters precede it, and otherwise
+// nil.
 func (l *Line) Behind(t Ticket, n int) *queue.Dead {
 	if t <= l.taken+Ticket(n) {
 		return nil

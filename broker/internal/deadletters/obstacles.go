@@ -1,13 +1,14 @@
 package deadletters
 
-// maxKeys bounds the routing keys that are remembered for unroutable letters. Another key is judged by
-// the first one.
+// maxKeys bounds the routing keys that are remembered for unroutable letters. Another key is judged
+// by the first one.
 const maxKeys = 1024
 
-// Obstacles records what the retained letters of a queue wait for. A later letter is retained too if it
-// would overtake one of them in a target. Letters for other targets pass.
+// Obstacles records what the retained letters of a queue wait for. A later letter is retained too
+// if it would overtake one of them in a target. Letters for other targets pass.
 //
-// A retried letter is compared with those that have failed in the same retry, and a new one with all.
+// A retried letter is compared with those that have failed in the same retry, and a new one with
+// all.
 type Obstacles struct {
 	all, retry obstacleSet
 	retrying   bool
@@ -80,8 +81,8 @@ func (o *Obstacles) BlocksAll() bool { return o.current().unknown }
 // BlocksTarget reports whether an older letter waits for the queue.
 func (o *Obstacles) BlocksTarget(name string) bool { return o.current().targets[name] }
 
-// UnroutableKey returns the key of an older, unroutable letter, if possible the given one. The next letter
-// must wait if that key has a route by now.
+// UnroutableKey returns the key of an older, unroutable letter, if possible the given one. The next
+// letter must wait if that key has a route by now.
 func (o *Obstacles) UnroutableKey(key string) (older string, found bool) {
 	s := o.current()
 	if s.keys[key] {
@@ -92,7 +93,8 @@ func (o *Obstacles) UnroutableKey(key string) (older string, found bool) {
 
 func (o *Obstacles) beginRetry() { o.retrying = true }
 
-// endRetry forgets obstacles only after a complete retry, because no other proves that they are gone.
+// endRetry forgets obstacles only after a complete retry, because no other proves that they are
+// gone.
 func (o *Obstacles) endRetry(complete bool) {
 	if complete {
 		o.all = o.retry

@@ -6,8 +6,8 @@ const (
 	RetryMillis = 1000
 )
 
-// New letters wait behind the retained ones, so a target that drains gets further retries sooner. These
-// take only a few letters more than the target has just accepted.
+// New letters wait behind the retained ones, so a target that drains gets further retries sooner.
+// These take only a few letters more than the target has just accepted.
 const (
 	quickMillis = 10
 	quickBatch  = 16
@@ -15,9 +15,10 @@ const (
 
 // Retry schedules the attempts to forward a queue's retained letters.
 //
-// An ordinary retry takes one batch of the oldest letters, and those that fail keep their places. They
-// could hide letters for other targets for ever, so some retries are laps. A lap takes all retained letters,
-// batch after batch, and those that fail go to the back. The order is thus the same at its end.
+// An ordinary retry takes one batch of the oldest letters, and those that fail keep their places.
+// They could hide letters for other targets for ever, so some retries are laps. A lap takes all
+// retained letters, batch after batch, and those that fail go to the back. The order is thus the
+// same at its end.
 type Retry struct {
 	running   bool
 	complete  bool  // the running retry takes all retained letters
@@ -67,9 +68,9 @@ func (r *Retry) NextBatch() int {
 // CountForwarded counts a retried letter that has left its queue.
 func (r *Retry) CountForwarded() { r.forwarded++ }
 
-// BeginRetry precedes the first attempt. rest is the number of retained letters that are not in the line,
-// and batches the number of batches that they fill. Laps take one batch per RetryMillis on average.
-// Forwarding must be held too.
+// BeginRetry precedes the first attempt. rest is the number of retained letters that are not in the
+// line, and batches the number of batches that they fill. Laps take one batch per RetryMillis on
+// average. Forwarding must be held too.
 func (l *Line) BeginRetry(rest int, batches, mono int64) {
 	r := &l.Retry
 	r.running = true

@@ -18,7 +18,8 @@ type buffer struct {
 
 const (
 	minSlots = 4
-	// maxPooledSlots covers the letters of an ordinary turn. A larger buffer is left to the collector.
+	// maxPooledSlots covers the letters of an ordinary turn. A larger buffer is left to the
+	// collector.
 	maxPooledSlots = 16 << 10
 )
 

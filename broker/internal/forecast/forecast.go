@@ -59,8 +59,9 @@ type Queue struct {
 	trial    *queue.Trial // nil until a message may have to leave
 	room     StreamRoom   // of a stream that receives messages
 	arrivals arrivalOrder
-	// busy means that the forecast cannot follow dead letters into it now. It is either part of a cycle,
-	// which would recurse once for each message, or a bounded queue that a transfer is emptying.
+	// busy means that the forecast cannot follow dead letters into it now. It is either part of a
+	// cycle, which would recurse once for each message, or a bounded queue that a transfer is
+	// emptying.
 	busy bool
 
 	// These serve a guarded transfer.

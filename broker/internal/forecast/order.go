@@ -100,7 +100,8 @@ func (p *Queue) forwardAllIfUnordered() {
 	}
 }
 
-// returningLetter is a dead letter whose targets were still removing messages, so it closes a cycle.
+// returningLetter is a dead letter whose targets were still removing messages, so it closes a
+// cycle.
 type returningLetter struct {
 	feeder  *Queue
 	source  queue.Source
@@ -112,8 +113,8 @@ type returningLetter struct {
 // maxReturning bounds the memory of Forecast.returning. Further letters remain lost and uncertain.
 const maxReturning = 1 << 18
 
-// followCycles adds the returning letters to their targets, in an unknown order. That is unnecessary if
-// each of them can cause only one loss, because each is counted as one.
+// followCycles adds the returning letters to their targets, in an unknown order. That is
+// unnecessary if each of them can cause only one loss, because each is counted as one.
 func (f *Forecast) followCycles() {
 	for f.amplifies && len(f.returning) > 0 && time.Now().Before(f.Deadline) {
 		last := len(f.returning) - 1 // depth first, which bounds the list
