@@ -291,7 +291,7 @@ func routeDeadLetter(d *deadItem, s *policy.Settings, now int64, trial dedup.Tri
 	deaths := headers.AddDeath(&p, headers.Death{Reason: reasons[d.Reason], Queue: q.name, Exchange: string(m.Exchange()), Keys: seen, Seconds: now / 1000}, headers.OwnDeaths(&m.Attributes))
 
 	var queues []*Queue
-	routed := &republished{decoded{p: &p, trial: trial}, b, b.findVHost(q.vhost)}
+	routed := &republished{decoded{Claims: dedup.Revocable(), p: &p, trial: trial}, b, b.findVHost(q.vhost)}
 	if routed.vhost != nil {
 		queues, _ = b.routes.RouteKeys(nil, q.vhost, *s.DeadLetterExchange, keys, routed)
 	}
@@ -330,6 +330,11 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 	if err != nil {
 		return err
 	}
+	defer func() {
+		if err != nil { // the retry routes it again
+			route.claims.Revoke()
+		}
+	}()
 	b, m, exchange, kept := t.b, d.Entry.Msg, *s.DeadLetterExchange, route.queues
 	if len(kept) == 0 && !b.HasVHost(d.q.vhost) {
 		return nil

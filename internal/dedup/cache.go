@@ -45,7 +45,21 @@ func NewCache(cfg Config) *Cache { return &Cache{window: New(cfg)} }
 
 // Claims lists the keys that one message has added to caches on disk. Dropping it leaves those keys
 // in memory only.
-type Claims struct{ first *claim }
+type Claims struct {
+	first     *claim
+	revocable bool // it also lists the keys of caches in memory
+}
+
+// Revocable returns empty Claims for a message that may have to be routed again.
+func Revocable() Claims { return Claims{revocable: true} }
+
+// Revoke removes the keys from their caches, so that the message is no duplicate of itself. It needs
+// Revocable claims that have not been passed to Store.
+func (l Claims) Revoke() {
+	for k := l.first; k != nil; k = k.next {
+		k.cache.revoke(k.seq)
+	}
+}
 
 type claim struct {
 	cache *Cache
@@ -56,7 +70,12 @@ type claim struct {
 // Claimant is a routed message that embeds Claims.
 type Claimant interface{ add(*Cache, uint64) }
 
-func (l *Claims) add(c *Cache, seq uint64) { l.first = &claim{c, seq, l.first} }
+// add requires c.mu.
+func (l *Claims) add(c *Cache, seq uint64) {
+	if c.write != nil || l.revocable {
+		l.first = &claim{c, seq, l.first}
+	}
+}
 
 // Take empties the list and returns its content.
 func (l *Claims) Take() Claims {
@@ -80,7 +99,7 @@ func (c *Cache) Admit(k Key, now, ttl int64, m Claimant) bool {
 	}
 	c.seq++
 	c.window.AddFor(k, Original{Seq: c.seq, Pos: Never}, now, ttl)
-	if c.write != nil && m != nil {
+	if m != nil {
 		m.add(c, c.seq)
 	}
 	return true
@@ -106,10 +125,16 @@ func (c *Cache) markStored(seq uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w := c.window
-	if i := w.find(seq); i < w.n && w.at(i).Seq == seq {
+	if i := w.find(seq); i < w.n && w.at(i).Seq == seq && c.write != nil {
 		w.at(i).Pos = stored
 		c.markDirty(w.at(i).Original)
 	}
+}
+
+func (c *Cache) revoke(seq uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.window.remove(seq)
 }
 
 // markDirty requires mu.

@@ -208,9 +208,12 @@ func (w *Window) Unplaced(before uint64) bool {
 
 // Forget says that a message has left the queue.
 func (w *Window) Forget(seq uint64) {
-	if !w.cfg.Present || w.n == 0 {
-		return
+	if w.cfg.Present && w.n > 0 {
+		w.remove(seq)
 	}
+}
+
+func (w *Window) remove(seq uint64) {
 	if i := w.find(seq); i < w.n && w.at(i).Seq == seq {
 		w.kill(i)
 		w.trim()
