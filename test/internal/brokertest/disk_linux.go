@@ -130,4 +130,9 @@ func (d *Disk) CutPower(t testing.TB) {
 func (d *Disk) Remount(t testing.TB) {
 	t.Helper()
 	Shell(t, "umount $1; mount -o loop $2 $1", d.Dir, d.source)
+	if d.source != d.image {
+		// FUSE splits a large request. Without direct I/O, the error of a later part becomes a short
+		// write, which the loop device reports as a success.
+		Shell(t, "losetup --direct-io=on $(findmnt --noheadings --output SOURCE $1)", d.Dir)
+	}
 }

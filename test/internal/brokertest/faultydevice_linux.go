@@ -38,7 +38,7 @@ func (d *Disk) UseFaultyDevice(t testing.TB) *FaultyDevice {
 	dir := must.Get(os.MkdirTemp(filepath.Dir(d.image), "fuse"))(t)
 	root := &fs.Inode{}
 	server := must.Get(fs.Mount(dir, root, &fs.Options{
-		MountOptions: fuse.MountOptions{DirectMountStrict: true},
+		MountOptions: fuse.MountOptions{DirectMountStrict: true, ExtraCapabilities: fuse.CAP_ASYNC_DIO},
 		OnAdd: func(ctx context.Context) {
 			root.AddChild(name, root.NewPersistentInode(ctx, file, fs.StableAttr{}), false)
 		},
