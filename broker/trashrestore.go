@@ -232,7 +232,8 @@ func (r *trashReader) restore(x *transfer, t *turn, batch []picked) {
 	pos := t.record()
 	placed(t.batch.spans, pos)
 	t.appended(pos)
-	x.last, t.batch = max(x.last, pos), nil
+	x.last = max(x.last, pos)
+	t.leaveBatch()
 }
 
 // stillTrashed returns the queue's part of a batch. It drops the messages that an eviction or another
