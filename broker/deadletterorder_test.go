@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/seeded"
 )
@@ -174,15 +175,44 @@ func TestSimulationOfPreviews(t *testing.T) {
 				}
 				preview := n.dryRun(action)
 				effects, _ := preview.Effects()
+				before := n.storedMessages()
 				n.ok(action(nil))
+				// The trash also has the letters that a queue has refused and passed on.
 				lost := n.lostMessages(names)
-				exact := (topology == "chain" || topology == "tree") && !slices.ContainsFunc(effects, isUncertain)
+				refused := n.refusedAndDeadLettered(names)
+				lost -= refused
+				exact := topology == "tree" && refused == 0
+				if topology == "chain" || topology == "cycle" { // no message is copied
+					lost = before - n.storedMessages()
+					exact = topology == "chain"
+				}
+				exact = exact && !slices.ContainsFunc(effects, isUncertain)
 				if lost > preview.Lost || exact && lost != preview.Lost {
 					t.Errorf("%d messages are lost, but %d in the preview %v", lost, preview.Lost, effects)
 				}
 			})
 		})
 	}
+}
+
+func (n *testNode) storedMessages() (total int) {
+	for _, q := range n.b.Queues("/") {
+		total += q.Counts().Ready
+	}
+	return total
+}
+
+// refusedAndDeadLettered counts the messages that queues with reject-publish-dlx have refused.
+func (n *testNode) refusedAndDeadLettered(names []string) (total int) {
+	for _, name := range names {
+		q, _ := n.b.Queue("/", name)
+		q.mu.Lock()
+		if q.settings.Load().Config.Overflow == queue.RejectPublishDLX {
+			total += int(q.trimmed)
+		}
+		q.mu.Unlock()
+	}
+	return total
 }
 
 func isUncertain(e Effect) bool { return e.Uncertain > 0 }

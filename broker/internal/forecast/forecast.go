@@ -335,7 +335,8 @@ func (p *Queue) deadLetter(source queue.Source, reason queue.Reason) (forwarded,
 	return forwarded, certain
 }
 
-// offer reports whether the queue accepts a dead letter that has that many targets.
+// offer reports whether the queue accepts a dead letter that has that many targets, or passes it on
+// to a queue that does.
 func (p *Queue) offer(feeder *Queue, m *message.Message, source queue.Source, targets int) bool {
 	p.noteArrival(feeder, m)
 	if p.settings.Config.Overflow == queue.DropHead || p.HasRoom(len(m.Body())) {
@@ -346,9 +347,10 @@ func (p *Queue) offer(feeder *Queue, m *message.Message, source queue.Source, ta
 	p.arrivals.noteRefusal(targets)
 	if p.forwardsRefused() && !p.f.Guarded() { // a guarded transfer stops here
 		p.busy = true
-		p.deadLetter(source, queue.MaxLen) // the feeder counts the letter, and its targets their own losses
+		passedOn, _ := p.deadLetter(source, queue.MaxLen)
 		p.busy = false
 		p.forwardAllIfUnordered()
+		return passedOn
 	}
 	return false
 }
