@@ -233,18 +233,19 @@ func countDead(c *Counters, s *policy.Settings, reason queue.Reason) {
 	byType[forwarded][reason].Add(1)
 }
 
-// checkTargets returns an error unless all queues would accept a body of size bytes. Checking
+// checkTargets returns an error unless all queues would accept the message. Checking
 // first keeps retries from duplicating the message in the targets that do have capacity.
-func checkTargets(queues []*Queue, exchange string, size int) error {
+func (d *deadItem) checkTargets(queues []*Queue, s *policy.Settings) error {
 	if len(queues) == 0 {
-		return fmt.Errorf("dead-letter exchange '%s' does not exist, has no matching binding, or forms a cycle", exchange)
+		d.noteUnroutable(s)
+		return fmt.Errorf("dead-letter exchange '%s' does not exist, has no matching binding, or forms a cycle", *s.DeadLetterExchange)
 	}
 	for _, q := range queues {
 		q.mu.Lock()
-		full := !q.deleted && q.sm.Rejects(size)
+		full := !q.deleted && q.sm.Rejects(len(d.Entry.Msg.Body()))
 		q.mu.Unlock()
 		if full {
-			return targetFull(q)
+			return d.refusedBy(q)
 		}
 	}
 	return nil
@@ -340,11 +341,7 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 		return nil
 	}
 	if s.AtLeastOnce() {
-		if err := checkTargets(kept, exchange, len(m.Body())); err != nil {
-			d.noteTargets(kept)
-			if len(kept) == 0 {
-				d.noteUnroutable(s)
-			}
+		if err := d.checkTargets(kept, s); err != nil {
 			return err
 		}
 	}
@@ -377,11 +374,9 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 			err = t.drop(d)
 		}
 	case t.refused[0].why != taken:
-		err = targetFull(t.refused[0].q)
-		d.noteTargets(kept)
+		err = d.refusedBy(t.refused[0].q)
 	case allGone(kept):
 		err = errors.New("the target queue was deleted")
-		d.noteTargets(kept)
 	}
 	return err
 }

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/firemq/firemq/broker/internal/deadletters"
@@ -205,48 +206,55 @@ func (t *turn) checkOrder(d *deadItem, s *policy.Settings) error {
 	if !d.mayOvertake() {
 		return nil
 	}
-	obstacles := &d.q.line.Obstacles
-	key, found := obstacles.UnroutableKey(string(d.Entry.Msg.Key()))
-	if found && d.q.hasDeadRoute(s, key) {
-		obstacles.NoteUnknown()
-		return errBehind
-	}
 	route, err := routeDeadLetter(d, s, t.now, dedup.Trial{})
-	if err == nil && slices.ContainsFunc(route.queues, d.waitsFor) {
-		d.noteTargets(route.queues)
+	if err != nil {
+		return err
+	}
+	obstacles := &d.q.line.Obstacles
+	if key, found := obstacles.UnroutableKey(string(d.Entry.Msg.Key())); found {
+		for _, target := range d.q.deadRouteOf(s, key) { // it was declared or bound since
+			obstacles.NoteTarget(target.name)
+		}
+	}
+	if slices.ContainsFunc(route.queues, d.waitsFor) {
 		return errBehind
 	}
-	return err
+	return nil
 }
 
 // waitsFor reports whether an older letter is retained for the target. d must be ordered.
 func (d *deadItem) waitsFor(target *Queue) bool { return d.q.line.Obstacles.BlocksTarget(target.name) }
 
-// hasDeadRoute reports whether a dead letter with that routing key and no headers would reach a
-// queue.
-func (q *Queue) hasDeadRoute(s *policy.Settings, key string) bool {
+// deadRouteOf returns the targets of a dead letter with that routing key and no headers.
+func (q *Queue) deadRouteOf(s *policy.Settings, key string) []*Queue {
 	if s.DeadLetterKey != nil {
 		key = *s.DeadLetterKey
 	}
 	probe := &decoded{p: new(table.Properties), trial: dedup.Trial{}}
 	queues, _ := q.b.routes.RouteKeys(nil, q.vhost, *s.DeadLetterExchange, [][]byte{[]byte(key)}, probe)
-	return len(queues) > 0
+	return queues
 }
 
-// noteTargets makes later letters for these queues wait for d, which is about to be retained.
-func (d *deadItem) noteTargets(targets []*Queue) {
-	if d.ordered {
-		for _, target := range targets {
-			d.q.line.Obstacles.NoteTarget(target.name)
-		}
+// refusedBy returns the cause for which d is retained, and makes later letters for that target wait.
+// They do not wait for a letter that even the empty target would refuse. Letters for the other targets
+// of d do not wait either, or one full queue would stop all that share an audit queue with it.
+func (d *deadItem) refusedBy(target *Queue) error {
+	limit := target.settings.Load().Config.MaxBytes
+	if limit != queue.None && int64(d.Entry.Size) > limit {
+		return fmt.Errorf("the message exceeds the max-length-bytes of target queue '%s'; raise that limit", target.name)
 	}
+	if d.ordered {
+		d.q.line.Obstacles.NoteTarget(target.name)
+	}
+	return targetFull(target)
 }
 
-// noteUnroutable is noteTargets for a letter without a target. If its key has a route, the cause is
-// a cycle or a header. No retry may ever forward such a letter, so no other must wait for it.
+// noteUnroutable makes later letters wait for one without a target, as soon as it has one. If its key
+// has a route, the cause is a cycle or a header. No retry may ever forward such a letter, so no other
+// must wait for it.
 func (d *deadItem) noteUnroutable(s *policy.Settings) {
 	key := string(d.Entry.Msg.Key())
-	if d.ordered && !d.q.hasDeadRoute(s, key) {
+	if d.ordered && len(d.q.deadRouteOf(s, key)) == 0 {
 		d.q.line.Obstacles.NoteUnroutable(key)
 	}
 }

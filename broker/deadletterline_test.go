@@ -273,6 +273,93 @@ func TestBlockedTargetDoesNotBlockOthers(t *testing.T) {
 	}
 }
 
+// A restore writes one atomic record, as a transaction does.
+func TestDeadLettersContinueAfterARestoreHasCausedSome(t *testing.T) {
+	n := newTestNode(t).useTrash(TrashOptions{})
+	n.classic("dead")
+	n.classic("q", deadLetterTo("dead", number("x-max-length", 1))...)
+	n.put("q", "a")
+	n.purgeAll("q")
+	n.put("q", "b")
+	n.restoreMessages(TrashFilter{Name: "q"}, Transfer{AllowDrops: true})
+	n.put("q", "c")
+	n.awaitReady("dead", 2)
+	n.expect("dead", "b a")
+}
+
+// declareRetainer makes the queue "q" dead-letter every message of the exchange "in" to the topic
+// exchange "out". Each target is bound with its name, and refuses messages at its limit.
+func (n *testNode) declareRetainer(limits map[string]table.Field) {
+	n.ok(n.DeclareExchange(&ExchangeDeclare{Name: "in", Type: "fanout", Durable: true}))
+	n.ok(n.DeclareExchange(&ExchangeDeclare{Name: "out", Type: "topic", Durable: true}))
+	n.quorum("q", word("x-dead-letter-exchange", "out"), word("x-dead-letter-strategy", "at-least-once"),
+		word("x-overflow", "reject-publish"), number("x-message-ttl", 0))
+	n.ok(n.BindQueue("q", "in", "", nil))
+	for name, limit := range limits {
+		n.classic(name, limit, word("x-overflow", "reject-publish"))
+		n.ok(n.BindQueue(name, "out", name, nil))
+	}
+}
+
+// send publishes to the exchange "in", and returns when "q" has forwarded or retained the messages.
+func (n *testNode) send(key, words string) {
+	for body := range strings.FieldsSeq(words) {
+		n.publish("in", key, body)
+	}
+	n.commit()
+	n.b.upkeep.work()
+	n.b.reader.Wait()
+}
+
+func TestLetterThatNeverFitsDoesNotBlockItsTarget(t *testing.T) {
+	n := newTestNode(t)
+	n.declareRetainer(map[string]table.Field{"small": number("x-max-length-bytes", 10)})
+	n.send("small", "much-too-large a b")
+	n.expect("small", "a b")
+}
+
+func TestFullTargetDoesNotBlockThoseThatShareAnAuditQueue(t *testing.T) {
+	n := newTestNode(t)
+	n.declareRetainer(map[string]table.Field{"full": number("x-max-length", 0), "open": number("x-max-length", 10)})
+	n.classic("audit")
+	n.ok(n.BindQueue("audit", "out", "#", nil))
+	n.send("full", "a")
+	n.send("open", "b")
+	n.expect("open", "b")
+}
+
+func TestNewBindingDelaysOnlyItsOwnQueue(t *testing.T) {
+	n := newTestNode(t)
+	n.declareRetainer(map[string]table.Field{"open": number("x-max-length", 10)})
+	n.send("late", "a")
+	n.classic("late")
+	n.ok(n.BindQueue("late", "out", "late", nil))
+	n.send("open", "b")
+	n.expect("open", "b")
+	n.send("late", "c")
+	n.awaitReady("late", 2)
+	n.expect("late", "a c")
+}
+
+// Only a lap reaches the letter that "brief" has refused, and laps over a long list are rare.
+func TestBriefOverflowBehindAStuckBatchDoesNotStopItsTarget(t *testing.T) {
+	n := newTestNode(t)
+	n.declareRetainer(map[string]table.Field{"full": number("x-max-length", 0), "brief": number("x-max-length", 1)})
+	n.send("full", numbers(0, 8*deadLetterRetryBatch))
+	n.b.timers.stop()
+	defer n.b.timers.start()
+	for range 10 { // the retries slow down, and one of them is a lap
+		n.clock.Add(deadLetterRetryMillis)
+		n.b.timers.fire()
+		n.b.upkeep.work()
+		n.b.reader.Wait()
+	}
+	n.send("brief", "a refused")
+	n.expect("brief", "a")
+	n.send("brief", "b")
+	n.expect("brief", "b")
+}
+
 func TestHeldMessagesKeepTheirOrderBehindAFullQueue(t *testing.T) {
 	n := newTestNode(t)
 	n.declareDelayed(word("x-delayed-routing", "when-due"))

@@ -109,6 +109,29 @@ func TestOnlyACompleteRetryRemovesAnObstacle(t *testing.T) {
 	}
 }
 
+func TestOnlyTheHeadOfALongListIsAnObstacle(t *testing.T) {
+	var l Line
+	o := &l.Obstacles
+	o.NoteTarget("head")
+	o.NoteTarget("behind")
+	for second := range int64(30) {
+		retry(&l, 5*RetryBatch, second*RetryMillis, func() {
+			o.NoteTarget("head")
+			if l.Retry.Rotates() {
+				o.NoteTarget("behind")
+			}
+		})
+		o.NoteTarget("new")
+		if !o.BlocksTarget("head") || o.BlocksTarget("behind") || o.BlocksTarget("new") {
+			t.Fatalf("after %d s: %+v", second, o.all)
+		}
+	}
+	retry(&l, 5*RetryBatch, 30*RetryMillis, l.Retry.CountForwarded)
+	if !o.BlocksTarget("head") {
+		t.Error("a new letter can overtake the list while it drains")
+	}
+}
+
 func TestUnroutableKeysAreBounded(t *testing.T) {
 	var o Obstacles
 	for i := range 2 * maxKeys {

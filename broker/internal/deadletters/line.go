@@ -12,7 +12,7 @@
 //   - Nobody waits for a letter that cannot be forwarded yet. The line remembers the presented
 //     tickets, and the goroutine that ends the wait serves them.
 //   - A retained letter is older than every new one, so a retry precedes the new letters.
-//   - A letter does not enter a queue for which an older one is retained. See Obstacles.
+//   - A letter does not enter a queue that has refused an older, retained one. See Obstacles.
 //
 // The package has no clock and does no I/O. The queue's lock guards all state without another
 // comment.

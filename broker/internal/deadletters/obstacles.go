@@ -9,9 +9,13 @@ const maxKeys = 1024
 //
 // A retried letter is compared with those that have failed in the same retry, and a new one with
 // all.
+//
+// If letters fail at the head of a long list, only rare laps reach those behind them. Only the head
+// then counts, because a brief overflow of another target would stop that target until the next lap.
 type Obstacles struct {
 	all, retry obstacleSet
 	retrying   bool
+	stuck      bool // all has only the obstacles of the head
 }
 
 type obstacleSet struct {
@@ -31,7 +35,9 @@ func (o *Obstacles) current() *obstacleSet {
 }
 
 func (o *Obstacles) note(add func(*obstacleSet)) {
-	add(&o.all)
+	if !o.stuck {
+		add(&o.all)
+	}
 	if o.retrying {
 		add(&o.retry)
 	}
@@ -39,30 +45,18 @@ func (o *Obstacles) note(add func(*obstacleSet)) {
 
 // NoteUnknown records a letter that every later one must wait for, such as one that cannot be read.
 func (o *Obstacles) NoteUnknown() {
-	o.note(func(s *obstacleSet) { s.unknown = true })
+	o.all.unknown = true // even behind a stuck batch, so that a full disk keeps the order
+	o.retry.unknown = o.retrying
 }
 
 // NoteTarget records a target of a retained letter.
 func (o *Obstacles) NoteTarget(name string) {
-	o.note(func(s *obstacleSet) {
-		if s.targets == nil {
-			s.targets = map[string]bool{}
-		}
-		s.targets[name] = true
-	})
+	o.note(func(s *obstacleSet) { s.addTarget(name) })
 }
 
 // NoteUnroutable records a retained letter whose routing key reaches no queue.
 func (o *Obstacles) NoteUnroutable(key string) {
-	o.note(func(s *obstacleSet) {
-		if s.keys == nil {
-			s.keys = map[string]bool{}
-			s.firstKey = key
-		}
-		if len(s.keys) < maxKeys {
-			s.keys[key] = true
-		}
-	})
+	o.note(func(s *obstacleSet) { s.addKey(key) })
 }
 
 // Clear is called when the queue retains nothing.
@@ -70,6 +64,7 @@ func (o *Obstacles) Clear() {
 	if !o.all.empty() {
 		o.all = obstacleSet{}
 	}
+	o.stuck = false
 }
 
 // Any reports whether the next letter may have to wait.
@@ -93,12 +88,53 @@ func (o *Obstacles) UnroutableKey(key string) (older string, found bool) {
 
 func (o *Obstacles) beginRetry() { o.retrying = true }
 
-// endRetry forgets obstacles only after a complete retry, because no other proves that they are
-// gone.
-func (o *Obstacles) endRetry(complete bool) {
-	if complete {
+// retryResult is what a retry has found.
+type retryResult uint8
+
+const (
+	partial  retryResult = iota // it says nothing about the other letters
+	complete                    // it has tried all letters
+	lapped                      // likewise, in several batches
+	stuck                       // letters have failed at the head of a long list
+)
+
+func (o *Obstacles) endRetry(result retryResult) {
+	switch {
+	case result == lapped && o.stuck: // the next ordinary retry shows whether the head has moved
+	case result != partial:
 		o.all = o.retry
+		o.stuck = result == stuck
+	case o.stuck: // notes have been skipped
+		o.stuck = false
+		o.all.add(&o.retry)
 	}
 	o.retry = obstacleSet{}
 	o.retrying = false
+}
+
+func (s *obstacleSet) add(other *obstacleSet) {
+	s.unknown = s.unknown || other.unknown
+	for name := range other.targets {
+		s.addTarget(name)
+	}
+	for key := range other.keys {
+		s.addKey(key)
+	}
+}
+
+func (s *obstacleSet) addTarget(name string) {
+	if s.targets == nil {
+		s.targets = map[string]bool{}
+	}
+	s.targets[name] = true
+}
+
+func (s *obstacleSet) addKey(key string) {
+	if s.keys == nil {
+		s.keys = map[string]bool{}
+		s.firstKey = key
+	}
+	if len(s.keys) < maxKeys {
+		s.keys[key] = true
+	}
 }

@@ -87,7 +87,7 @@ func (l *Line) EndRetry(mono int64) int64 {
 	r := &l.Retry
 	failed := r.attempted > r.forwarded
 	r.hides = failed && !l.Obstacles.BlocksAll()
-	l.Obstacles.endRetry(r.complete)
+	l.Obstacles.endRetry(r.result())
 	if r.complete {
 		r.coveredAt = mono
 		r.covered = true
@@ -103,4 +103,16 @@ func (l *Line) EndRetry(mono int64) int64 {
 		return 0
 	}
 	return r.delay
+}
+
+func (r *Retry) result() retryResult {
+	switch {
+	case r.lap:
+		return lapped
+	case r.complete:
+		return complete
+	case r.hides && r.length > RetryBatch:
+		return stuck
+	}
+	return partial
 }
