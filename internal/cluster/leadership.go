@@ -22,6 +22,7 @@ type leadership struct {
 	brokerRetry       brokerRetry
 
 	// Owned by the Raft goroutine.
+	nextLead time.Time
 	placement
 }
 

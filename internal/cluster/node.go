@@ -249,8 +249,8 @@ func (n *Node) explain(err error) error {
 	case vfs.Full(err):
 		return fmt.Errorf("cluster storage in %s failed: %w; free disk space or file descriptors and restart this node", n.cfg.Dir, err)
 	}
-	return fmt.Errorf("cluster storage in %s is damaged or inaccessible: %w; check the disk. If the other nodes are healthy, "+
-		"move the directory aside and restart this node to copy the data from them", n.cfg.Dir, err)
+	return fmt.Errorf("cluster storage in %s is damaged or inaccessible: %w; check the disk and restart this node. "+
+		"If that keeps failing and the other nodes are healthy, move the directory aside and restart this node to copy the data from them", n.cfg.Dir, err)
 }
 
 func (n *Node) fail(err error) {

@@ -84,6 +84,9 @@ func (n *Node) maybeLead(c *core) {
 	if n.term.Load() != nil || !n.mayOpenBroker(c) || c.applied.Membership.Converting || n.delayBroker(c) {
 		return
 	}
+	if time.Now().Before(n.nextLead) {
+		return
+	}
 	if n.drained.Load() && !n.ending && n.passOn(c) {
 		return
 	}
@@ -158,5 +161,8 @@ func (n *Node) endTerm(c *core, t *Term, l *lease) {
 		c.raw.TransferLeader(t.successor.ID)
 	} else {
 		c.handOver(n.reachable())
+	}
+	if t.clients.Load() == nil { // give a repair time before the next attempt
+		n.nextLead = time.Now().Add(DefaultElectionTimeout)
 	}
 }
