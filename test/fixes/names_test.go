@@ -153,3 +153,15 @@ func TestHintsWorkWithAnyPath(t *testing.T) {
 		r.shell(strings.Replace(start, "firemq --config", "firemq config check --config", 1))
 	}
 }
+
+// The default broker can have a queue with the same name.
+func TestFixOfDiagnoseReachesTheDiagnosedBroker(t *testing.T) {
+	other := &rig{T: t}
+	other.pauseAndDiagnose("orders")
+	r := &rig{T: t}
+	r.pauseAndDiagnose("orders")
+	r.shell(r.command(r.shell(`firemq ctl diagnose --url "$1" || :`, other.broker.API.URL), `run "(.*resume-queue.*)"\.\n`))
+	if other.queueOf("orders", "orders").State == "paused" || r.queueOf("orders", "orders").State != "paused" {
+		t.Error("the fix has resumed the queue of the wrong broker")
+	}
+}

@@ -2,6 +2,7 @@ package ctl
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 
 	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/internal/shell"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -33,6 +35,23 @@ func (x *ctl) diagnoseVerbs() []*cobra.Command {
 	})
 	diagnose.Flags().Var(newSeconds(&patience, time.Minute), "patience", "minimum duration of a condition before it is reported")
 	return []*cobra.Command{diagnose}
+}
+
+// onlineCommand matches the start of a command in a fix that connects to a broker.
+var onlineCommand = regexp.MustCompile(`("|&& )firemq (ctl|cluster status|cluster remove)`)
+
+// withBrokerFlags returns a finding's fix, whose commands the broker writes without knowing how it was
+// reached. Without the flags they would act on the default broker, which can have the same names.
+func withBrokerFlags(f *api.Finding, flags []string) string {
+	if len(flags) == 0 || !onlineCommand.MatchString(f.Action) {
+		return f.Action
+	}
+	quoted := shell.Join(flags...)
+	// A name that looks like a command must not change, and a trailing newline needs a prefix.
+	if onlineCommand.MatchString(f.Name+" "+f.VHost) || !strings.HasPrefix(quoted, "--") {
+		return f.Action + " Add the flags that select this broker to each command."
+	}
+	return onlineCommand.ReplaceAllStringFunc(f.Action, func(start string) string { return start + " " + quoted })
 }
 
 // maxAlike is how many findings with the same code and vhost the text shows.
@@ -64,7 +83,7 @@ func (x *ctl) diagnosis(r *api.Report) error {
 		}
 		fmt.Fprintf(x.t.out, "%s  %s: %s\n", strings.ToUpper(f.Severity), printable(object), printable(f.Summary))
 		fmt.Fprintf(x.t.out, "  cause: %s\n", printable(f.Cause))
-		if _, err := fmt.Fprintf(x.t.out, "  fix:   %s\n", printable(f.Action)); err != nil {
+		if _, err := fmt.Fprintf(x.t.out, "  fix:   %s\n", printable(withBrokerFlags(&f, x.brokerFlags()))); err != nil {
 			return err
 		}
 		if seen[g] == maxAlike && total[g] > maxAlike {
