@@ -118,7 +118,7 @@ var errNoDefinitions = errors.New(definitionsFile +
 	" is missing, and the journal no longer has all users, queues and bindings")
 
 // Open recovers a broker from the directory. It sets o.JournalDir and o.Start, and o.FS if that is
-// nil. No file changes until the content of the directory has been accepted.
+// nil. No file gets other content until the directory has been accepted.
 func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 	log := cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	marker, err := definitions.ReadMarker(d.FS, d.path(nodeFile))

@@ -56,11 +56,16 @@ func (o OS) MakeDir(dir string) error {
 			return err
 		}
 	}
-	if err := os.Mkdir(dir, 0o700); err != nil && !errors.Is(err, os.ErrExist) {
+	err := os.Mkdir(dir, 0o700)
+	if err != nil && !errors.Is(err, os.ErrExist) {
 		return err
 	}
-	err := o.SyncDir(parent)
-	if err != nil {
+	created := err == nil
+	err = o.SyncDir(parent)
+	if errors.Is(err, os.ErrPermission) { // this user can never sync a parent that it cannot read
+		return nil
+	}
+	if err != nil && created {
 		os.Remove(dir) // or the next call would take it for durable
 	}
 	return err
