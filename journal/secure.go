@@ -26,9 +26,16 @@ func (j *Journal) secure(s *segment, sc *scan) error {
 		}
 		return true
 	}
-	sc.release()
-	err := vfs.Rewrite(j.o.FS, s.name, from, max(sc.end, sc.headsEnd), unchanged)
-	return errors.Join(err, sc.load(s))
+	unmapped := false
+	unmap := func() {
+		sc.release()
+		unmapped = true
+	}
+	err := vfs.Rewrite(j.o.FS, s.name, vfs.Unproven{From: from, To: max(sc.end, sc.headsEnd), Intact: unchanged, Unmap: unmap})
+	if unmapped {
+		err = errors.Join(err, sc.load(s))
+	}
+	return err
 }
 
 // secureNames makes the renames and removals of an earlier process durable. A file that was renamed

@@ -20,10 +20,19 @@ const rewriteStep = 256 << 10
 var ErrChanged = errors.New("the last write before a disk error did not reach the disk; " +
 	"it was never confirmed, so start the broker again")
 
-// Rewrite makes a range of a file durable by writing it again, and syncs the rest of the file. The
-// kernel can evict a clean page at any time, so intact then checks that the file still has what the
-// caller has read. The file must not be mapped. Rewrite needs no free space.
-func Rewrite(fsys FS, name string, from, to int64, intact func(*io.SectionReader) bool) error {
+// Unproven is a range of a file that the caller has read, and that no fsync is known to cover.
+type Unproven struct {
+	From, To int64
+	// Intact reports whether the file still has what the caller has read. The kernel can evict a clean
+	// page at any time, and the read then returns what the disk has.
+	Intact func(*io.SectionReader) bool
+	// Unmap ends the caller's mapping of the file before a call of DropCache. It may be nil.
+	Unmap func()
+}
+
+// Rewrite makes a range of a file durable by writing it again, and syncs the rest of the file. It
+// needs no free space.
+func Rewrite(fsys FS, name string, u Unproven) error {
 	if _, onlyCommitted := fsys.(Replicated); onlyCommitted {
 		return nil
 	}
@@ -31,19 +40,19 @@ func Rewrite(fsys FS, name string, from, to int64, intact func(*io.SectionReader
 	if err != nil {
 		return err
 	}
-	err = rewrite(f, from, to, intact)
+	err = u.rewrite(f)
 	if err := errors.Join(err, f.Close()); err != nil {
 		return fmt.Errorf("sync %s: %w", name, err)
 	}
 	return nil
 }
 
-func rewrite(f File, from, to int64, intact func(*io.SectionReader) bool) error {
+func (u Unproven) rewrite(f File) error {
 	size, err := f.Size()
 	if err != nil {
 		return err
 	}
-	err = copyInPlace(f, from, min(to, size))
+	err = copyInPlace(f, u.From, min(u.To, size))
 	full := Full(err)
 	if err != nil && !full {
 		return err
@@ -56,9 +65,12 @@ func rewrite(f File, from, to int64, intact func(*io.SectionReader) bool) error 
 		return err
 	}
 	if full { // a file system that copies on write needs space to overwrite
+		if u.Unmap != nil {
+			u.Unmap()
+		}
 		DropCache(f)
 	}
-	if from < to && !intact(io.NewSectionReader(f, 0, size)) {
+	if u.From < u.To && !u.Intact(io.NewSectionReader(f, 0, size)) {
 		return ErrChanged
 	}
 	return nil

@@ -54,7 +54,7 @@ func hasNew(content *io.SectionReader) bool {
 
 func TestRewriteMakesThemDurable(t *testing.T) {
 	mem := failedSync(t)
-	if err := Rewrite(mem, "dir/file", 3, 100, hasNew); err != nil {
+	if err := Rewrite(mem, "dir/file", Unproven{From: 3, To: 100, Intact: hasNew}); err != nil {
 		t.Fatal(err)
 	}
 	expectContent(t, "the disk", mem.Synced(), "old new")
@@ -63,20 +63,20 @@ func TestRewriteMakesThemDurable(t *testing.T) {
 func TestRewriteNeedsNoSpace(t *testing.T) {
 	mem := failedSync(t)
 	full := &Faults{FS: mem, Check: new(Space).Check}
-	if err := Rewrite(full, "dir/file", 3, 7, hasNew); !errors.Is(err, ErrChanged) {
+	if err := Rewrite(full, "dir/file", Unproven{From: 3, To: 7, Intact: hasNew}); !errors.Is(err, ErrChanged) {
 		t.Errorf("for bytes that the disk lacks, Rewrite returned %v", err)
 	}
 	if err := WriteFile(mem, "dir/file", []byte("old new")); err != nil {
 		t.Fatal(err)
 	}
-	if err := Rewrite(full, "dir/file", 3, 7, hasNew); err != nil {
+	if err := Rewrite(full, "dir/file", Unproven{From: 3, To: 7, Intact: hasNew}); err != nil {
 		t.Errorf("for bytes that the disk has, Rewrite returned %v", err)
 	}
 }
 
 func TestFailedSyncOfRewriteIsNeverRetried(t *testing.T) {
 	disk := &Faults{FS: failedSync(t), Check: Fail(OpSync, 1, syscall.ENOSPC)}
-	if err := Rewrite(disk, "dir/file", 3, 7, hasNew); err == nil || Full(err) {
+	if err := Rewrite(disk, "dir/file", Unproven{From: 3, To: 7, Intact: hasNew}); err == nil || Full(err) {
 		t.Errorf("Rewrite returned %v", err)
 	}
 }

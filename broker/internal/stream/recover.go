@@ -301,7 +301,7 @@ func (s *Set) repair(r repair) error {
 		unchanged := func(content *io.SectionReader) bool {
 			return IntactUpTo(filepath.Base(r.path), content, from) >= r.size
 		}
-		if err := vfs.Rewrite(s.o.FS, r.path, from, r.size, unchanged); err != nil {
+		if err := vfs.Rewrite(s.o.FS, r.path, vfs.Unproven{From: from, To: r.size, Intact: unchanged}); err != nil {
 			return err
 		}
 	}

@@ -129,7 +129,7 @@ func (c *Content) secure(o Options, path string) error {
 		stored := make([]byte, len(c.unproven))
 		return vfs.ReadFull(content, stored, from) == nil && bytes.Equal(stored, c.unproven)
 	}
-	return vfs.Rewrite(o.FS, path, from, int64(c.end), unchanged)
+	return vfs.Rewrite(o.FS, path, vfs.Unproven{From: from, To: int64(c.end), Intact: unchanged})
 }
 
 // syncFile hides the kind of error, because a failed fsync must never be retried.
