@@ -210,13 +210,12 @@ func (t *turn) checkOrder(d *deadItem, s *policy.Settings) error {
 	if err != nil {
 		return err
 	}
-	obstacles := &d.q.line.Obstacles
-	if key, found := obstacles.UnroutableKey(string(d.Entry.Msg.Key())); found {
-		for _, target := range d.q.deadRouteOf(s, key) { // it was declared or bound since
-			obstacles.NoteTarget(target.name)
-		}
+	var boundSince []*Queue // the targets of an older letter that was unroutable
+	if key, found := d.q.line.Obstacles.UnroutableKey(string(d.Entry.Msg.Key())); found {
+		boundSince = d.q.deadRouteOf(s, key)
 	}
-	if slices.ContainsFunc(route.queues, d.waitsFor) {
+	waits := func(target *Queue) bool { return d.waitsFor(target) || slices.Contains(boundSince, target) }
+	if slices.ContainsFunc(route.queues, waits) {
 		return errBehind
 	}
 	return nil

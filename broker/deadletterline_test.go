@@ -341,19 +341,38 @@ func TestNewBindingDelaysOnlyItsOwnQueue(t *testing.T) {
 	n.expect("late", "a c")
 }
 
-// Only a lap reaches the letter that "brief" has refused, and laps over a long list are rare.
-func TestBriefOverflowBehindAStuckBatchDoesNotStopItsTarget(t *testing.T) {
-	n := newTestNode(t)
-	n.declareRetainer(map[string]table.Field{"full": number("x-max-length", 0), "brief": number("x-max-length", 1)})
-	n.send("full", numbers(0, 8*deadLetterRetryBatch))
+// slowDownRetries stops the timers after enough retries for the longest delay and for a lap.
+func (n *testNode) slowDownRetries() {
 	n.b.timers.stop()
-	defer n.b.timers.start()
-	for range 10 { // the retries slow down, and one of them is a lap
+	for range 10 {
 		n.clock.Add(deadLetterRetryMillis)
 		n.b.timers.fire()
 		n.b.upkeep.work()
 		n.b.reader.Wait()
 	}
+}
+
+func TestNewTargetReceivesALongListFirst(t *testing.T) {
+	const count = 2 * deadLetterRetryBatch
+	n := newTestNode(t)
+	n.declareRetainer(nil)
+	n.send("late", numbers(0, count))
+	n.slowDownRetries()
+	n.classic("late")
+	n.ok(n.BindQueue("late", "out", "late", nil))
+	n.send("late", strconv.Itoa(count))
+	n.b.timers.start()
+	n.awaitReady("late", count+1)
+	n.expect("late", numbers(0, count+1))
+}
+
+// Only a lap reaches the letter that "brief" has refused, and laps over a long list are rare.
+func TestBriefOverflowBehindAStuckBatchDoesNotStopItsTarget(t *testing.T) {
+	n := newTestNode(t)
+	n.declareRetainer(map[string]table.Field{"full": number("x-max-length", 0), "brief": number("x-max-length", 1)})
+	n.send("full", numbers(0, 8*deadLetterRetryBatch))
+	n.slowDownRetries()
+	defer n.b.timers.start()
 	n.send("brief", "a refused")
 	n.expect("brief", "a")
 	n.send("brief", "b")

@@ -77,7 +77,7 @@ func (o *Obstacles) BlocksAll() bool { return o.current().unknown }
 func (o *Obstacles) BlocksTarget(name string) bool { return o.current().targets[name] }
 
 // UnroutableKey returns the key of an older, unroutable letter, if possible the given one. The next
-// letter must wait if that key has a route by now.
+// letter must wait if that key now reaches one of its own targets.
 func (o *Obstacles) UnroutableKey(key string) (older string, found bool) {
 	s := o.current()
 	if s.keys[key] {
