@@ -29,7 +29,7 @@ func TestRetainedDeadLettersAreReported(t *testing.T) {
 
 func TestRetainedCursorSurvivesRetries(t *testing.T) {
 	tier.System(t)
-	const total = 600 // more than two browse batches
+	const total = 1100 // retries move messages only if they exceed one batch of 1,024
 	c := start(t)
 	c.want(201, "PUT", "/queues/%2F/q", object{"durable": true, "arguments": object{
 		"x-queue-type": "quorum", "x-overflow": "reject-publish", "x-message-ttl": 0,
@@ -47,7 +47,8 @@ func TestRetainedCursorSurvivesRetries(t *testing.T) {
 		})
 		return b
 	}
-	all := page("count=1000", total, 0).Messages
+	first := page("count=1000", 1000, 0)
+	all := append(first.Messages, page("count=1000&cursor="+first.Cursor, total-1000, 0).Messages...)
 	cursor := func() string { return page("count=100", 100, all[99].Sequence).Cursor }
 	before := cursor()
 	must.Eventually(t, "the cursor changes", func() bool { return cursor() != before }) // a retry has moved the message
