@@ -143,7 +143,8 @@ func (q *Queue) reconfigure(t *turn, e *effective) {
 		q.sm.Reconfigure(e.Config, t.now, &t.fx)
 		q.apply(t)
 	}
-	if changed || relimited {
+	switched := q.configureEarly(e) && !q.deleted
+	if changed || relimited || switched {
 		q.dispatch(t)
 	}
 	q.mu.Unlock()

@@ -446,6 +446,7 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 	q.sm.Init(cfg)
 	q.sm.SetLimits(s.Limits, b.startedAt)
 	q.sm.Halt(q.Paused())
+	q.configureEarly(s)
 	if s.Type == policy.Stream {
 		q.initStream()
 	}

@@ -4,6 +4,7 @@ import (
 	"unsafe"
 
 	"github.com/firemq/firemq/internal/prefetch"
+	"github.com/firemq/firemq/internal/procs"
 	"github.com/firemq/firemq/pool"
 )
 
@@ -53,11 +54,28 @@ func (c *chunk) prefetchHead(size int) {
 }
 
 // UnlockAndFill is Unlock, and then completes the reserved records. Their commit waits for that.
-func (j *Journal) UnlockAndFill(f *Fill) {
+func (j *Journal) UnlockAndFill(f *Fill) { j.UnlockAndFillLate(f).Send() }
+
+// Wakeup starts a commit. The zero value has nothing to start.
+type Wakeup struct{ writer *procs.Event }
+
+// Owed reports whether the journal's writer sleeps until Send is called.
+func (w Wakeup) Owed() bool { return w.writer != nil }
+
+// Send must be called exactly once if the wakeup is Owed.
+func (w Wakeup) Send() {
+	if w.writer != nil {
+		w.writer.Signal()
+	}
+}
+
+// UnlockAndFillLate is UnlockAndFill for a caller with brief work that the journal's writer should not
+// preempt. No commit may start before the caller sends the result, so it must not wait for one.
+func (j *Journal) UnlockAndFillLate(f *Fill) Wakeup {
 	f.bytes = 0
 	if len(f.records) == 0 {
-		j.Unlock()
-		return
+		j.endAppend()
+		return Wakeup{j.unlockForWriter()}
 	}
 	filling := j.filling
 	filling.Add(1)
@@ -69,12 +87,10 @@ func (j *Journal) UnlockAndFill(f *Fill) {
 		putChecks(u.record, u.epoch, u.pos)
 	}
 	filling.Done()
-	if writer != nil {
-		writer.Signal() // not earlier, because it could preempt this thread only to wait for it
-	}
 	clear(f.records)
 	f.records = f.records[:0]
 	if cap(f.records) > keptFills {
 		f.records = nil
 	}
+	return Wakeup{writer} // not sent earlier, because it could preempt this thread only to wait for it
 }

@@ -150,6 +150,7 @@ func (r *request) queue(w *stats.View, q *broker.Queue, need jsonview.Parts) api
 		if v.Retry.Enabled() || v.Type == policy.Quorum {
 			shown.DelayedRetry = v.Retry.String()
 		}
+		shown.DeliverEarly = v.DeliversEarly
 		showWorkQueue(&shown, &v)
 		showTypeFields(&shown, &v)
 	}

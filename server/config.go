@@ -137,6 +137,11 @@ var baseSettings = []Setting{
 		apply: field(func(c *Config) *bool { return &c.Options.NoSync }, func(s string) (bool, error) { on, err := parseBool(s); return !on, err }),
 	},
 	{
+		Flag: "deliver-early", Section: "storage", Key: "deliver_early", Default: "false", kind: boolean,
+		Help:  "deliver a queue's messages before their fsync, so that a crash can undo a delivered message; confirms still follow the fsync",
+		apply: field(func(c *Config) *bool { return &c.Options.DeliverEarly }, parseBool),
+	},
+	{
 		Flag: "ephemeral", Section: "storage", Key: "ephemeral", Default: "false", kind: boolean,
 		Help:  "keep all data in memory",
 		apply: field(func(c *Config) *bool { return &c.Options.Ephemeral }, parseBool),

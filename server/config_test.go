@@ -48,6 +48,7 @@ var samples = map[string]struct {
 	"tls-key":                {good: []sample{{"/etc/tls/key.pem", ""}, {"b.pem", ""}}},
 	"data":                   {good: []sample{{"/var/lib/firemq", ""}, {`a "b" \c`, ""}}, bad: []sample{{"", "empty"}}},
 	"fsync":                  boolSamples,
+	"deliver-early":          boolSamples,
 	"extensions":             boolSamples,
 	"oversized-messages":     {good: []sample{{"keep", ""}, {"drop", ""}}, bad: []sample{{"true", "bounded, drop, keep"}}},
 	"transfer-guard":         {good: []sample{{"limits", ""}, {"off", ""}}, bad: []sample{{"on", "limits, losses, off"}}},

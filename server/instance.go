@@ -46,7 +46,7 @@ func (s *Server) brokerOptions() broker.Options {
 		DiskFreeLimit: func() int64 { return s.Resources().DiskFreeLimit },
 		FreeInodes:    s.freeInodes, KafkaProducerExpiry: s.opt.Kafka.ProducerExpiry,
 		KafkaSuperStreamKeys: s.opt.Kafka.SuperStreamKeys, MQTTKeepOversized: s.opt.MQTT.KeepOversized,
-		CommitBacklog: s.opt.commitBacklog(),
+		CommitBacklog: s.opt.commitBacklog(), DeliverEarly: s.opt.DeliverEarly,
 	}
 	if s.spans != nil {
 		o.Tracer = s.spans

@@ -216,5 +216,15 @@ func (m *Message) Release() { m.buf.Release() }
 
 // Position is where the journal holds the message's record, 0 before it was appended or
 // when it never is. SetPosition is called once, by who appended the record.
-func (m *Message) Position() uint64       { return atomic.LoadUint64(&m.pos) }
+func (m *Message) Position() uint64       { return atomic.LoadUint64(&m.pos) &^ earlyBit }
 func (m *Message) SetPosition(pos uint64) { atomic.StoreUint64(&m.pos, pos) }
+
+// earlyBit is a part of Message.pos, so that it never appears before the position, and no copy of the
+// Attributes inherits it.
+const earlyBit = 1 << 63
+
+// SetEarlyPosition is SetPosition for a message that queues may deliver before its record has committed.
+func (m *Message) SetEarlyPosition(pos uint64) { m.SetPosition(pos | earlyBit) }
+
+// Early reports whether SetEarlyPosition has been called.
+func (m *Message) Early() bool { return atomic.LoadUint64(&m.pos)&earlyBit != 0 }

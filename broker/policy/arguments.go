@@ -89,6 +89,9 @@ type Settings struct {
 	NoTrash          bool
 	KeepAcknowledged int64
 
+	// DeliverEarly replaces the broker's setting, unless it is nil.
+	DeliverEarly *bool
+
 	strategy          string // dead-letter strategy as configured; see AtLeastOnce
 	ownOverflow       bool   // the overflow is an argument's, which no policy replaces
 	ownDeliveryLimit  bool   // so is the delivery limit, not the default

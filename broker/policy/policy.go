@@ -256,6 +256,11 @@ func (s Settings) With(definition table.Table) Settings {
 	if n, ok := number(definition, "keep-acknowledged"); ok && n > 0 {
 		s.KeepAcknowledged = min(n, MaxTTL)
 	}
+	if v, ok := definition.Get("deliver-early"); ok {
+		if on, valid := v.AsBool(); valid {
+			s.DeliverEarly = &on
+		}
+	}
 	s.Retry = s.Retry.with(definition, "")
 	if s.Type != Stream {
 		s.Limits = withLimits(s.Limits, definition, "")

@@ -38,6 +38,27 @@ func waits(e *Entry, committed uint64) bool {
 	return pos == 0 || pos >= committed
 }
 
+// withholds reports whether the delivery of e must wait for the journal.
+func (q *Queue) withholds(e *Entry, committed uint64) bool {
+	return waits(e, committed) && !(q.early && e.Msg.Early())
+}
+
+// DeliverEarly lets the messages that are marked as Early leave before their records have committed.
+// Call Dispatch afterwards.
+func (q *Queue) DeliverEarly(on bool) {
+	q.early = on
+	if q.ready.groups != nil {
+		q.ready.groups.committed = 0
+	}
+}
+
+// Appended precedes the Dispatch of a queue that delivers early, after the append of its newest records.
+func (q *Queue) Appended() {
+	if gs := q.ready.groups; gs != nil && gs.unappended {
+		gs.committed = 0
+	}
+}
+
 // Waiting reports whether the next message or a delayed one waits only for the journal. The owner then
 // calls Dispatch again after the next commit.
 func (q *Queue) Waiting(committed uint64) bool {
@@ -46,9 +67,9 @@ func (q *Queue) Waiting(committed uint64) bool {
 	}
 	if gs := q.ready.groups; gs != nil {
 		e := gs.head()
-		return gs.uncommitted.first() != nil || e != nil && waits(e, committed)
+		return gs.uncommitted.first() != nil || e != nil && q.withholds(e, committed)
 	}
-	return q.ready.n > 0 && waits(q.head(), committed)
+	return q.ready.n > 0 && q.withholds(q.head(), committed)
 }
 
 // dispatchBytes ends a Dispatch once it has delivered this many body bytes. Receivers see their
@@ -82,7 +103,7 @@ func (q *Queue) dispatch(now int64, committed uint64, limit int, out *Effects) (
 			q.ready.plain.fifo.warm(warmAhead, 1)
 			e = q.ready.plain.head()
 		case q.ready.groups != nil:
-			e = q.ready.groups.committedHead(committed)
+			e = q.committedHead(committed)
 		default:
 			e = q.head()
 		}
@@ -100,7 +121,7 @@ func (q *Queue) dispatch(now int64, committed uint64, limit int, out *Effects) (
 			more = true
 			break
 		}
-		if waits(e, committed) || q.paused {
+		if q.withholds(e, committed) || q.paused {
 			break
 		}
 		if !c.Receiver.Reserve() {
@@ -190,10 +211,10 @@ func (q *Queue) Get(now int64, out *Effects) (e Entry, ok bool) {
 	return q.takeHead(out)
 }
 
-// GetCommitted is Get, except that it leaves a head whose record is not committed and reports that.
+// GetCommitted is Get, except that it leaves a head that Dispatch would withhold, and reports that.
 func (q *Queue) GetCommitted(now int64, committed uint64, out *Effects) (e Entry, ok, uncommitted bool) {
 	ok = q.prepareHead(now, out)
-	if !ok || waits(q.head(), committed) {
+	if !ok || q.withholds(q.head(), committed) {
 		return Entry{}, false, ok
 	}
 	e, ok = q.takeHead(out)

@@ -15,7 +15,7 @@ type Entry struct {
 	Deliveries  uint16           // requeues that count toward a delivery limit; stays at its maximum
 	Priority    uint8            // already capped to MaxPriority
 	Redelivered bool
-	Journaled   bool  // it is delivered only after its record has committed
+	Journaled   bool  // it has a record, for which its delivery waits; see Queue.withholds
 	Transient   bool  // Journaled only to save memory, so a restart drops it
 	Death       uint8 // of a retained dead letter: its Reason plus 1; otherwise 0
 

@@ -23,6 +23,7 @@ type groups struct {
 	uncommitted ring // their next message waited for the journal at the position committed
 	blocked     ring
 	committed   uint64
+	unappended  bool // a message of uncommitted had no record yet, so it may turn out to be Early
 
 	recent *group   // the result of the last lookup, or nil
 	spare  []*group // spares an allocation for each message of a short queue
@@ -291,16 +292,19 @@ func (gs *groups) head() *Entry {
 
 // committedHead is head, but groups whose message waits for the journal yield their turn until the next
 // commit. A tenant that keeps publishing would otherwise limit all others to one message per commit.
-func (gs *groups) committedHead(committed uint64) *Entry {
+func (q *Queue) committedHead(committed uint64) *Entry {
+	gs := q.ready.groups
 	if committed != gs.committed {
 		gs.committed = committed
+		gs.unappended = false
 		gs.turns.prepend(&gs.uncommitted)
 	}
 	for {
 		e := gs.head()
-		if gs.turns.first() == nil || !waits(e, committed) {
+		if gs.turns.first() == nil || !q.withholds(e, committed) {
 			return e
 		}
+		gs.unappended = gs.unappended || e.Position() == 0
 		gs.uncommitted.append(gs.turns.first())
 	}
 }

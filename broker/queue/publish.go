@@ -8,7 +8,7 @@ import (
 
 // Publish appends m and returns its entry. Seq counts from 1. Expiry is now, or the due time, plus the
 // lower of the queue's and the message's TTL. A journaled message is delivered only after its record
-// has committed.
+// has committed, except with DeliverEarly.
 //
 // If ok, the queue has taken one reference of m. out.Dead gets the messages that have expired or that
 // a DropHead limit has removed, which can include m.

@@ -24,6 +24,7 @@
 // Within a priority level messages leave in publish order. A requeued message goes back to its
 // original place. Nothing overtakes the message that is next: when that one waits for the
 // journal, everything behind it waits too, lower levels included. Quorum queues differ: see quorum.go.
+// With DeliverEarly, a message that its owner has marked as Early does not wait for its own commit.
 //
 // A message with a delay becomes ready at its due time, as if it were published then: behind
 // everything that is ready, those due in order of due time, then of publishing. It stays delayed
@@ -77,6 +78,7 @@ type Queue struct {
 	retains      bool      // retained is not nil; kept here so that the hot path need not load it
 	closed       bool
 	paused       bool // see Pause
+	early        bool // see DeliverEarly
 	// transit: every ready message was published while a consumer was ready to take it and
 	// nothing was before it that was not in transit too. Meaningless while ready is empty.
 	transit bool

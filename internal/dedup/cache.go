@@ -48,6 +48,7 @@ func NewCache(cfg Config) *Cache { return &Cache{window: New(cfg)} }
 type Claims struct {
 	first     *claim
 	revocable bool // it also lists the keys of caches in memory
+	keyed     bool // a cache of either kind has admitted the message
 }
 
 // Revocable returns empty Claims for a message that may have to be routed again.
@@ -72,6 +73,7 @@ type Claimant interface{ add(*Cache, uint64) }
 
 // add requires c.mu.
 func (l *Claims) add(c *Cache, seq uint64) {
+	l.keyed = true
 	if c.write != nil || l.revocable {
 		l.first = &claim{c, seq, l.first}
 	}
@@ -81,8 +83,12 @@ func (l *Claims) add(c *Cache, seq uint64) {
 func (l *Claims) Take() Claims {
 	taken := *l
 	l.first = nil
+	l.keyed = false
 	return taken
 }
+
+// Keyed reports whether a cache, on disk or in memory, would drop a repetition of the message.
+func (l Claims) Keyed() bool { return l.keyed }
 
 // Empty reports whether there is no key to store.
 func (l Claims) Empty() bool { return l.first == nil }

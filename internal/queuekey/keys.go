@@ -302,6 +302,13 @@ var All = []*Key{
 		Policy: queues, Noun: "time to keep acknowledged messages", Operator: Cap, Format: dataformat.Trash, Import: Unchecked,
 	},
 
+	{
+		// It needs no Format. An earlier release skips it and waits for the fsync, which breaks no promise.
+		Name: "deliver-early", Value: Switch,
+		Help:   "Selects whether consumers get a message before its fsync. The confirm still follows the fsync.",
+		Policy: queues, Noun: "deliver-early value: use true or false", Import: Unchecked,
+	},
+
 	// Work queues
 	{
 		Name: "delivery-rate", Value: Value{Kind: Rate}, Feature: WorkQueue,

@@ -147,6 +147,7 @@ type Queue struct {
 	ByPriority          any     `json:"messages_by_priority,omitempty" part:"settings"` // an object, for a quorum queue
 	ActivePriorities    *int    `json:"messages_active_priorities,omitempty" part:"settings"`
 	DeliveryLimit       any     `json:"delivery_limit,omitempty" part:"settings"` // a number or "unlimited"
+	DeliverEarly        bool    `json:"deliver_early,omitempty" part:"settings"`  // from a policy or the broker's setting
 
 	// The settings of a work queue, from its arguments and policies.
 	DeliveryRate     float64 `json:"delivery_rate,omitempty" part:"settings"`

@@ -4,7 +4,7 @@ import { parseJSON } from "./json.js";
 
 const KEY = "firemq.login";
 
-export class ApiError extends Error {
+class ApiError extends Error {
   constructor(status, error, reason) {
     super(typeof reason === "string" ? reason.trim() : reason === undefined ? `The broker returned HTTP ${status}.` : JSON.stringify(reason));
     this.status = status;

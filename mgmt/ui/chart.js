@@ -24,7 +24,7 @@ export const rangeSelect = (ctx) => h("select", { "aria-label": "Time range", cl
 } }, RANGES.map(([s, text]) => h("option", { value: s, selected: s === Number(ctx.query.get("range")) }, `Last ${text}`)));
 
 // levels are the points of a number that goes up and down; the newest sample comes first.
-export const levels = (details) => (details?.samples ?? []).map((s) => [s.timestamp, s.sample]).reverse();
+const levels = (details) => (details?.samples ?? []).map((s) => [s.timestamp, s.sample]).reverse();
 
 // rates are the changes a second of a counter.
 export function rates(details) {

@@ -124,7 +124,7 @@ export const card = (title, ...children) => h("section", { class: "card" }, titl
 
 // facts is a list of names and values; values that are undefined are left out.
 export const facts = (list) =>
-  h("dl", { class: "facts" }, list.filter(([, v]) => v !== undefined && v !== null && v !== "").map(([k, v]) => h("div", {}, h("dt", {}, k), h("dd", {}, v))));
+  h("dl", { class: "facts" }, list.filter(([, v]) => v != null && v !== "").map(([k, v]) => h("div", {}, h("dt", {}, k), h("dd", {}, v))));
 
 // objectFacts shows a JSON object, such as arguments; none: what to say instead.
 export const objectFacts = (o, none = "none") =>

@@ -38,6 +38,7 @@ export const POLICY_KEYS = {
   "local-retention-ms": true,
   "trash": true,
   "keep-acknowledged": true,
+  "deliver-early": false,
   "delivery-rate": true,
   "delivery-burst": true,
   "max-unacked": true,

@@ -15,11 +15,14 @@ import { previewDialog } from "./preview.js";
 import { BADGES, FIELDS } from "./queuekeys.js";
 import { topicSettings } from "./topicsettings.js";
 
+const paused = (q) => q.state === "paused";
+
 export const features = (q) => [
-  q.state === "paused" && badge("Paused", "The queue delivers no messages", "warn"),
+  paused(q) && badge("Paused", "The queue delivers no messages", "warn"),
   q.durable && badge("D", "Durable: survives a restart"),
   q.auto_delete && badge("AD", "Auto-delete: deleted when its last consumer unsubscribes"),
   q.exclusive && badge("Excl", "Exclusive to one connection"),
+  q.deliver_early && badge("Early", "Delivers before fsync"),
   Object.keys(q.arguments ?? {}).map((k) => BADGES[k] && badge(BADGES[k][0], `${BADGES[k][1]}: ${JSON.stringify(q.arguments[k])}`)),
   q.compaction && badge("Compact", "Compacted: keeps the newest message of each key"),
   q.policy && badge(q.policy, "Policy", "policy"),
@@ -40,7 +43,7 @@ const tiers = (q) => [
 /** @param {Record<string, any>} q */
 function consumerState(q) {
   if (!q.consumers) return "no consumers";
-  if (q.state === "paused") return "paused";
+  if (paused(q)) return "paused";
   if (q.kafka_consumers) return `${num(q.kafka_consumers)} in Kafka groups`;
   if (q.type === "stream") return `${num(q.consumer_details.filter((c) => c.offset_lag).length)} with lag`;
   return q.consumer_capacity > 0 ? "capacity available" : "at capacity";
@@ -74,7 +77,7 @@ export function queues(ctx) {
   return listPage(ctx, {
     title: "Queues", what: "queues", hides: "partitions", vhosts: true, sort: "name",
     where: () => `/queues${ctx.scope}`,
-    fields: "state,durable,auto_delete,exclusive,arguments,compaction,policy,operator_policy",
+    fields: "state,durable,auto_delete,exclusive,arguments,deliver_early,compaction,policy,operator_policy",
     actions: [["Purge", "Delete"].map((verb) => button(`${verb} matching…`, () => bulkDialog(ctx, verb))), button("New queue", () => create(ctx), "primary")],
     empty: "There are no queues here yet.",
     columns: [
@@ -164,15 +167,16 @@ function queue(ctx, vhost, name) {
     const [q] = await Promise.all([get(where, window(seconds), signal), bindings.refresh(signal)]);
     fill(badges, badge(q.type, "Type"), features(q));
     const stream = q.type === "stream";
+    const age = q.oldest_message_age;
     setStream(stream);
     purgeButton.hidden = stream;
-    pauseButton.hidden = stream || q.state === "paused";
-    resumeButton.hidden = q.state !== "paused";
+    pauseButton.hidden = stream || paused(q);
+    resumeButton.hidden = !paused(q);
     retryButton.hidden = !q.messages_retrying;
     clients.hidden = !stream;
     if (stream) fill(clients, q.consumers !== q.kafka_consumers && card("Consumers", consumerTable(q.consumer_details)), await streamClients(q, signal));
     fill(tiles,
-      tile(stream ? "Stored" : "Ready", num(q.messages_ready), q.oldest_message_age > 0 ? `${bytes(q.message_bytes_ready)}, oldest ${duration(q.oldest_message_age)}` : bytes(q.message_bytes_ready)),
+      tile(stream ? "Stored" : "Ready", num(q.messages_ready), bytes(q.message_bytes_ready) + (age > 0 ? `, oldest ${duration(age)}` : "")),
       stream ? tile("Max lag", num(q.max_offset_lag), q.max_offset_lag === 1 ? "message" : "messages") : tile("Unacked", num(q.messages_unacknowledged), bytes(q.message_bytes_unacknowledged)),
       q.messages_delayed > 0 && tile("Delayed", num(q.messages_delayed), bytes(q.message_bytes_delayed)),
       q.messages_retrying > 0 && tile("Waiting retries", num(q.messages_retrying), "included in Delayed"),
@@ -186,7 +190,7 @@ function queue(ctx, vhost, name) {
       ["Vhost", q.vhost], ["Type", q.type], ["Durable", q.durable ? "yes" : "no"], ["Auto-delete", q.auto_delete ? "yes" : "no"],
       ["Owner", q.owner_pid_details && anchor(q.owner_pid_details.name, "connections", q.owner_pid_details.name)],
       ["Persistent", stream ? null : `${plural(q.messages_persistent, "message")}, ${bytes(q.message_bytes_persistent)}`],
-      ["Oldest ready message", q.oldest_message_age > 0 ? `since ${date(Date.now() - q.oldest_message_age)}` : null],
+      ["Oldest ready message", age > 0 ? `since ${date(Date.now() - age)}` : null],
       ["Head message timestamp", q.head_message_timestamp ? date(q.head_message_timestamp * 1000) : null],
       ["Offsets", stream && q.messages ? `${num(q.first_offset)} to ${num(q.committed_offset)}` : null], ["Segments", q.segments],
       ...(q.offloaded_bytes ? tiers(q) : []),

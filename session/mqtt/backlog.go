@@ -135,6 +135,10 @@ func (s *client) sendNext(next *outgoing, room bool) (size int, err error) {
 	if next.packet == nil {
 		size, err = s.resend(next.resend)
 	} else {
+		// A crash must not undo a QoS 2 delivery, because the publisher's retry would repeat it.
+		if next.packet.QoS == 2 && next.source != nil {
+			s.Conn.AwaitMessage(next.source)
+		}
 		size, err = s.send(next.packet, next.flight)
 	}
 	if size != blocked {

@@ -30,7 +30,8 @@ func (s *client) Deliver(d *broker.Delivery) {
 	if d.Consumer.Tag == ownConsumer {
 		f.seq = d.Seq
 	}
-	needsReader := size > s.maxPacket || p.QoS == 2 && state.persistent || state.needsCheck(sharedQueue, p.Topic)
+	awaitsCommit := p.QoS == 2 && (state.persistent || d.Msg.Early())
+	needsReader := size > s.maxPacket || awaitsCommit || state.needsCheck(sharedQueue, p.Topic)
 	if needsReader || s.Withheld() || p.QoS > 0 && state.flights.sent >= s.window {
 		if size > s.maxPacket {
 			d.Excess = &broker.Excess{Limit: "Maximum Packet Size", Size: size, Max: s.maxPacket, Skipped: true}

@@ -58,6 +58,7 @@ type stateChange struct {
 type publish struct {
 	msg     *message.Message
 	targets []Target
+	early   bool
 }
 
 // settledRange is a run of sequence numbers whose publish records are in one segment.
@@ -70,7 +71,12 @@ type settledRange struct {
 // Publish adds a message and takes over one reference to it. targets must stay unchanged until
 // Append, which sets the message's position.
 func (b *Batch) Publish(m *message.Message, targets []Target) {
-	b.publishes = append(b.publishes, publish{m, targets})
+	b.publishes = append(b.publishes, publish{m, targets, false})
+}
+
+// PublishEarly is Publish, and Append marks the message as Early. An atomic batch marks none.
+func (b *Batch) PublishEarly(m *message.Message, targets []Target) {
+	b.publishes = append(b.publishes, publish{m, targets, true})
 }
 
 // HasPublishes reports whether Publish or PublishToStream was called since the last Append.
@@ -95,7 +101,14 @@ func (b *Batch) SetState(id, seq uint64, s queue.State) {
 }
 
 // Append writes the batch and returns the position of its last record, or 0 if it is empty.
-func (s *Store) Append(b *Batch) (last Position) {
+func (s *Store) Append(b *Batch) (last Position) { return s.AppendLate(b, nil) }
+
+// Wakeup starts the commit of a batch.
+type Wakeup = journal.Wakeup
+
+// AppendLate is Append. If owed is not nil, it can leave the start of the commit to the caller; see
+// journal.Journal.UnlockAndFillLate.
+func (s *Store) AppendLate(b *Batch, owed *Wakeup) (last Position) {
 	atomic, hasKeys, acked, ackAge := b.Atomic, b.HasKeys, b.Acked, b.AckAge
 	followsStreams := b.FollowsStreams
 	b.Atomic, b.HasKeys, b.FollowsStreams, b.Acked, b.AckAge = false, false, false, false, 0
@@ -123,7 +136,11 @@ func (s *Store) Append(b *Batch) (last Position) {
 	}
 	for _, p := range publishes {
 		last = j.Reserve(&b.fill, p.targets, weight(uint32(len(p.msg.Body()))), encodeHead(&head, p.msg), p.msg.Buf())
-		p.msg.SetPosition(last)
+		if p.early {
+			p.msg.SetEarlyPosition(last)
+		} else {
+			p.msg.SetPosition(last)
+		}
 		if hasKeys {
 			j.Keep(last)
 		}
@@ -139,9 +156,12 @@ func (s *Store) Append(b *Batch) (last Position) {
 	for _, r := range settled {
 		last = j.Settle(r.queue, r.first, r.last) // merges adjacent ranges
 	}
-	if acked && !atomic && len(publishes)+len(b.states) == 0 {
+	switch {
+	case acked && !atomic && len(publishes)+len(b.states) == 0:
 		j.UnlockAged(ackAge)
-	} else {
+	case owed != nil && !owed.Owed():
+		*owed = j.UnlockAndFillLate(&b.fill)
+	default:
 		j.UnlockAndFill(&b.fill)
 	}
 	for _, r := range b.settled {

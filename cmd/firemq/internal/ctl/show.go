@@ -50,6 +50,7 @@ func hasOther(rows []map[string]any, field string, values ...string) bool {
 var (
 	retainedColumn    = column{"RETAINED", "messages_dlx", ifNonzero}
 	retryingColumn    = column{"RETRYING", "messages_retrying", ifNonzero}
+	earlyColumn       = column{"DELIVER-EARLY", "deliver_early", ifSet}
 	heldColumn        = column{"HELD", "messages_delayed", ifNonzero}
 	pausedColumn      = column{"DELIVERY", "state", ifAny(func(row map[string]any) bool { return row["state"] == "paused" })}
 	nodeColumn        = column{"NODE", "node", ifVaried}
@@ -160,7 +161,7 @@ var policyColumns = []column{{"NAME", "name", always}, {"PATTERN", "pattern", al
 
 var lists = map[string]listing{
 	"queues": {ops.ListQueues.At, ops.ListVHostQueues.At, []column{{"NAME", "name", always}, {"TYPE", "type", always}, {"DURABLE", "durable", always}, {"READY", "messages_ready", always},
-		{"UNACKED", "messages_unacknowledged", always}, {"DELAYED", "messages_delayed", always}, retryingColumn, retainedColumn, {"CONSUMERS", "consumers", always}, pausedColumn,
+		{"UNACKED", "messages_unacknowledged", always}, {"DELAYED", "messages_delayed", always}, retryingColumn, retainedColumn, {"CONSUMERS", "consumers", always}, pausedColumn, earlyColumn,
 		{"POLICY", "policy", always}, {"ARGUMENTS", "arguments", always}, sizeColumn, storedColumn}},
 	"streams":           {filtered(&ops.ListQueues, onlyStreams), filtered(&ops.ListVHostQueues, onlyStreams), streamColumns},
 	"stream-consumers":  {filtered(&ops.ListConsumers, ofStreams), filtered(&ops.ListVHostConsumers, ofStreams), streamConsumerColumns},
