@@ -87,6 +87,7 @@ func keyEffects() []keyEffect {
 			contents(n)
 			return fmt.Sprint(n.trashedBodies(TrashFilter{Name: "q"}))
 		}, "[a b h]"},
+		{enabled("deliver-early"), nil, deliveredBeforeFsync, "1"},
 		{number("expires", 10), nil, func(n *testNode) string {
 			n.elapse(10)
 			_, exists := n.b.Queue("/", "q")

@@ -26,7 +26,8 @@ import (
 // TestSimulation runs a broker on a file system in memory with random operations, faults and power
 // failures, and compares what is there afterwards with a model: every confirmed message that was
 // not taken, nothing whose settlement was on disk, in order, nothing twice, each with its body, and
-// transactions as a whole. simulation_faults_test.go adds read errors, lost files and conservation.
+// transactions as a whole. Half of the runs deliver early.
+// simulation_faults_test.go adds read errors, lost files and conservation.
 func TestSimulation(t *testing.T) {
 	full := uint64(1000)
 	if raceEnabled {
@@ -60,7 +61,8 @@ func TestSimulation(t *testing.T) {
 	}
 	t.Logf("%+v", did)
 	if seeds >= 60 && (did.delayed == 0 || did.moved == 0 || did.paged == 0 || did.restored == 0 || did.torn == 0 || did.faults == 0 || did.spilled == 0 ||
-		did.failedReads == 0 || did.failedStarts == 0 || did.removed == 0 || did.rolledBack == 0 || did.balanced == 0 || did.gaps == 0) {
+		did.failedReads == 0 || did.failedStarts == 0 || did.removed == 0 || did.rolledBack == 0 || did.balanced == 0 || did.gaps == 0 ||
+		did.early == 0) {
 		t.Errorf("the simulation does not reach what it is for: %+v", did)
 	}
 }
@@ -71,6 +73,8 @@ type simCounts struct {
 	spilled                                                                           int // transient ones seen that the journal has
 
 	failedReads, failedStarts, removed, rolledBack, reportedLosses, balanced, gaps int
+
+	early int // deliveries of stored messages before their confirms
 }
 
 func (c *simCounts) add(o *simCounts) {
@@ -91,6 +95,7 @@ func (c *simCounts) add(o *simCounts) {
 	c.reportedLosses += o.reportedLosses
 	c.balanced += o.balanced
 	c.gaps += o.gaps
+	c.early += o.early
 }
 
 type simState uint8
@@ -232,10 +237,13 @@ func (s *simulation) run(t *testing.T) {
 	s.finish()
 }
 
+// deliversEarly uses the second bit of the seed, because the first one selects the store.
+func (s *simulation) deliversEarly() bool { return s.seed&2 != 0 }
+
 func (s *simulation) options() Options {
 	resident := []int64{1, 2000, 0}[s.r.IntN(3)]
 	return Options{
-		Now: s.now.Load, OnFatal: func(error) { s.failed.Store(true) },
+		Now: s.now.Load, OnFatal: func(error) { s.failed.Store(true) }, DeliverEarly: s.deliversEarly(),
 		Codecs: map[message.Encoding]message.Codec{message.AMQP: plainCodec{}},
 		tuning: tuning{segmentBytes: 8192, queueResident: resident, queueKeep: resident / 2, checkpointBytes: 4096},
 	}
@@ -499,25 +507,30 @@ func (s *simulation) step() {
 		s.endTurns()
 		s.now.Add(int64(1 + s.r.IntN(simLongest)))
 	default:
-		to := []string{name}
-		exchange := ""
-		if s.r.IntN(6) == 0 {
-			to, exchange = simNames, "amq.fanout"
-		}
-		m := s.message(exchange, name)
-		s.p.seq++
-		s.routed[s.next] = to
-		s.ledger.entered += uint64(len(to))
-		for _, n := range to {
-			s.queues[n][s.next] = &simMessage{seq: s.p.seq, due: s.due(m)}
-		}
-		s.p.ok(s.p.ch.Publish(&Publish{Msg: m, Seq: s.p.seq}))
-		s.next++
-		s.did.published++
+		s.publish(name)
 		if s.r.IntN(4) == 0 {
 			s.p.end()
 		}
 	}
+}
+
+// publish sends a message to the queue, or sometimes to all queues.
+func (s *simulation) publish(name string) {
+	to := []string{name}
+	exchange := ""
+	if s.r.IntN(6) == 0 {
+		to, exchange = simNames, "amq.fanout"
+	}
+	m := s.message(exchange, name)
+	s.p.seq++
+	s.routed[s.next] = to
+	s.ledger.entered += uint64(len(to))
+	for _, n := range to {
+		s.queues[n][s.next] = &simMessage{seq: s.p.seq, due: s.due(m)}
+	}
+	s.p.ok(s.p.ch.Publish(&Publish{Msg: m, Seq: s.p.seq}))
+	s.next++
+	s.did.published++
 }
 
 // spilled counts the transient messages of a queue that are in the journal.
@@ -622,6 +635,10 @@ func (s *simulation) consume(name string) {
 	c.ok(c.ch.Qos(uint16(1+s.r.IntN(20)), false))
 	c.consume(ConsumeArgs{Queue: name})
 	c.end()
+	for range s.r.IntN(4) { // these find a consumer
+		s.publish(name)
+	}
+	s.p.end()
 	for _, d := range c.sink.take() {
 		id := s.id(d.body)
 		m := s.queues[name][id]
@@ -629,6 +646,9 @@ func (s *simulation) consume(name string) {
 			s.t.Fatalf("queue %s: delivered %.20q, which cannot be here", name, d.body)
 		}
 		m.delivered = true
+		if s.deliversEarly() && m.seq > s.p.lastConfirm() && name != fleeting && !s.transient[id] {
+			s.did.early++
+		}
 		switch s.r.IntN(4) {
 		case 0:
 			c.ok(c.ch.Nack(d.tag, false, true))

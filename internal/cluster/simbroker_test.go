@@ -18,8 +18,8 @@ import (
 
 // TestSimulationOfBrokers runs a real broker on each leader, with a quorum queue, streams,
 // transactions, compaction and protocol state. Nothing confirmed may be lost, and the cluster must
-// serve again when the faults end. The broker's goroutines can vary a run, so a seed may need a few
-// repetitions.
+// serve again when the faults end. About half of the brokers deliver early. Their goroutines can
+// vary a run, so a seed may need a few repetitions.
 func TestSimulationOfBrokers(t *testing.T) {
 	simulate(t, threeNodes, func(s *simulation) {
 		w := &brokerRun{s: s, ledger: newLedger(s.rng)}
@@ -35,7 +35,7 @@ func TestSimulationOfBrokers(t *testing.T) {
 		w.retire()
 		s.settle()
 		w.verify()
-	}, "promotion", "message", "transaction", "state", "ack", "compaction",
+	}, "promotion", "message", "transaction", "state", "ack", "early ack", "compaction",
 		"failed commit", "failed pipeline", "cut", "power loss", "replace", "repair", "snapshot")
 }
 
@@ -139,9 +139,10 @@ func (w *brokerRun) promote() error {
 	if w.beforeOpen != nil {
 		w.beforeOpen(w.dir)
 	}
+	w.ledger.early = w.s.chance(2)
 	err := w.await(func() (err error) {
 		w.broker, recovery, err = w.dir.Open(broker.Options{
-			Codecs: simCodecs, OnFatal: func(error) { l.cancel() },
+			DeliverEarly: w.ledger.early, Codecs: simCodecs, OnFatal: func(error) { l.cancel() },
 			OnStall: func(error) { l.cancel() }, // waiting for space would take real time
 			OnReplayed: func(_ bool, damage []journal.Damage) (err error) {
 				for _, d := range damage {

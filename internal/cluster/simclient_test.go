@@ -168,6 +168,7 @@ type ledger struct {
 	atomic    []int            // transactions to all queues
 	taken     map[int]bool     // from the quorum queue; true if the ack is confirmed
 	state     int              // the last confirmed record
+	early     bool             // the current broker delivers before the commit
 }
 
 func newLedger(rng *rand.Rand) *ledger {
@@ -238,7 +239,37 @@ func (l *ledger) randomRequest(c *simClient, atomic bool) (event string, request
 			return err
 		}
 	}
-	return "ack", func() error { return l.takeOne(c) }
+	if l.rng.IntN(3) > 0 {
+		return "ack", func() error { return l.takeOne(c) }
+	}
+	event = "ack"
+	if l.early {
+		event = "early ack"
+	}
+	return event, func() error { return l.consumeThrough(c, body) }
+}
+
+// consumeThrough empties the queue, and acknowledges a new message as soon as it arrives.
+func (l *ledger) consumeThrough(c *simClient, body string) error {
+	c.record(func() { c.bodies = nil })
+	consumer, e := c.ch.Consume(&broker.ConsumeArgs{Queue: simQueue, Tag: "worker"})
+	if e != nil {
+		return e
+	}
+	consumer.Start()
+	err := asError(c.publish(simQueue, body, true))
+	if err == nil {
+		err = c.await(func() bool { return slices.Contains(c.bodies, body) })
+	}
+	c.ch.Cancel(consumer.Tag)
+	if err != nil {
+		return errors.Join(err, asError(c.ch.Recover()))
+	}
+	err = errors.Join(asError(c.ch.Ack(0, true)), asError(c.ch.AwaitSettlements()), c.fence())
+	for _, body := range c.bodies {
+		l.taken[l.numberOf(body)] = err == nil
+	}
+	return err
 }
 
 func (l *ledger) takeOne(c *simClient) error {
