@@ -37,12 +37,16 @@ type peer struct {
 }
 
 func withFixture(t *testing.T, test func(*fixture)) {
+	withFixtureOf(t, broker.Options{FS: vfs.NewMem()}, test)
+}
+
+// withFixtureOf is withFixture for options that have a file system.
+func withFixtureOf(t *testing.T, o broker.Options, test func(*fixture)) {
+	o.Start, o.JournalDir = broker.Snapshot{VHosts: []string{"/"}}, "/journal"
+	o.Codecs = map[message.Encoding]message.Codec{message.AMQP: amqp.PropertyCodec{}}
+	o.Trash = broker.TrashOptions{Enabled: func() bool { return true }}
 	synctest.Test(t, func(t *testing.T) {
-		b, _, err := broker.Open(broker.Options{
-			Start: broker.Snapshot{VHosts: []string{"/"}}, FS: vfs.NewMem(), JournalDir: "/journal",
-			Codecs: map[message.Encoding]message.Codec{message.AMQP: amqp.PropertyCodec{}},
-			Trash:  broker.TrashOptions{Enabled: func() bool { return true }},
-		})
+		b, _, err := broker.Open(o)
 		if err != nil || testuser.AddGuest(b) != nil {
 			t.Fatal(err)
 		}

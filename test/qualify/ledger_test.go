@@ -91,6 +91,7 @@ type sink struct {
 	received map[*source]*receipts // has the sources whose messages must arrive
 	next     int64                 // for a stream, the offset after the last that was received
 	count    int
+	early    bool // its queue may deliver a message that a crash then undoes
 }
 
 type receipts struct {
@@ -138,6 +139,13 @@ func (s *sink) fork(name string) *sink {
 		forked.received[from] = &receipts{seen: slices.Clone(r.seen), highest: r.highest, late: map[int]int{}}
 	}
 	return forked
+}
+
+// allowEarly precedes the start of early delivery in the sink's queue.
+func (s *sink) allowEarly() {
+	s.ledger.mu.Lock()
+	defer s.ledger.mu.Unlock()
+	s.early = true
 }
 
 // violate records a broken promise that the caller has found.
@@ -276,14 +284,15 @@ func (s *sink) receive(m message, redelivered bool) {
 	r.seen[m.number] = true
 	r.latest[m.key()] = m.number + 1
 	s.count++
-	if !s.downstream {
+	stored := !s.early || m.source.transactional
+	if !s.downstream && stored {
 		m.source.fates[m.number].survived()
 	}
 
-	// The broker delivers only what it has stored, and stores a transaction as a whole. Outside of
-	// one, a stream can commit a message just before the queues do.
+	// The broker stores a transaction as a whole. Outside of one, a stream can commit a message just
+	// before the queues do.
 	switch fates := m.source.fates; {
-	case !s.shares(m):
+	case !s.shares(m) || !stored:
 	case s.downstream && fates[m.number].rewound != nil: // proves nothing about the restored cluster
 	case m.source.transactional:
 		for i := range batchSize {
@@ -367,8 +376,9 @@ func (l *ledger) err() error {
 		for from, r := range s.received {
 			for number, overtaker := range r.late {
 				// An unconfirmed message of a failed connection can arrive after those of the next.
-				f := from.fates[number]
-				if f.confirmed || f.connection == from.fates[overtaker].connection {
+				// A deposed leader can deliver a message early, ahead of those that the new one has.
+				f, ahead := from.fates[number], from.fates[overtaker]
+				if f.confirmed && (ahead.confirmed || !s.early) || f.connection == ahead.connection {
 					l.violateLocked("order: %s received %v after %d", s.name, message{from, number}, overtaker)
 					delete(r.late, number)
 				}

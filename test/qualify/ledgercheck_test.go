@@ -29,6 +29,23 @@ func TestLedgerFindsViolations(t *testing.T) {
 		"confirmed and missing":   {anyOrder, func(f fixture) { confirm(f.plain[0]) }, "loss"},
 		"unconfirmed and missing": {exactlyOnce, func(f fixture) { deliver(f.sink, f.plain[1]) }, ""},
 		"only in another queue":   {anyOrder, func(f fixture) { deliver(f.other, f.plain[0]) }, "atomicity"},
+		"undone early delivery": {anyOrder, func(f fixture) {
+			f.other.allowEarly()
+			deliver(f.other, f.plain[0])
+		}, ""},
+		"confirmed early delivery": {anyOrder, func(f fixture) {
+			f.other.allowEarly()
+			deliver(f.other, f.plain[0])
+			confirm(f.plain[0])
+		}, "loss"},
+		"part of a transaction in an early queue": {anyOrder, func(f fixture) {
+			f.sink.allowEarly()
+			deliver(f.sink, f.tx[:3]...)
+		}, "atomicity"},
+		"late in an early queue": {flagged, func(f fixture) {
+			f.sink.allowEarly()
+			deliver(f.sink, f.plain[1], f.plain[0])
+		}, "order"},
 		"only in a stream":        {flagged, func(f fixture) { deliver(f.stream, f.plain[0]) }, ""},
 		"gone from a stream":      {exactlyOnce, func(f fixture) { deliver(f.stream, f.plain[0]) }, "atomicity"},
 		"transaction in a stream": {flagged, func(f fixture) { deliver(f.stream, f.tx[:4]...) }, "atomicity"},

@@ -97,6 +97,7 @@ func TestQualifyAsRoot(t *testing.T) {
 			c.upgrade()
 		}
 		c.load.startTakeovers()
+		c.load.startEarlyDelivery()
 		c.load.startOffloading()
 		c.awaitOffloaded(true)
 		c.injectFaults(selected)

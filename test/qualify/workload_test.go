@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/firemq/firemq/mgmt/api"
 )
 
 // loadExchange is the exchange of MQTT and STOMP topics, so every protocol can reach every queue.
@@ -35,6 +37,7 @@ type workload struct {
 	active   []*source // must make progress whenever the brokers are healthy
 	live     []*sink   // must keep up likewise
 	backlog  *sink     // is read only between faults, so that confirmed messages wait on disk
+	early    []*sink   // of earlyQueues
 	churns   []*churn
 	history  *history
 	cleanups []func()
@@ -106,6 +109,9 @@ func (w *workload) startQueues() {
 		w.declare(leader, q.name, true, q.args)
 		s := w.newSink("queue "+q.name, flagged, w.routed...)
 		w.consume(s, w.c.hosts, q.consume(q.name, s))
+		if slices.Contains(earlyQueues, q.name) {
+			w.early = append(w.early, s)
+		}
 	}
 	w.declare(leader, "backlog", true, nil)
 	w.backlog = w.newSink("queue backlog", flagged, w.routed...)
@@ -131,6 +137,29 @@ func (w *workload) startQueues() {
 	})
 	w.deleteLater(leader, "/api/queues/%2F/mqtt-subscription-subscriberqos1")
 	w.cleanups = append(w.cleanups, func() { w.c.firemq("ctl", "delete-retained", "state/#", "--data", w.c.healthy().Options.Data) })
+}
+
+// earlyQueues has a classic and a quorum queue. The other queues of both types wait for the commit.
+var earlyQueues = []string{"amqp10", "fmq1"}
+
+// startEarlyDelivery follows the upgrade, because earlier releases refuse the policy.
+func (w *workload) startEarlyDelivery() {
+	for _, s := range w.early {
+		s.allowEarly()
+	}
+	w.put(w.c.healthy(), "/api/policies/%2F/early", arguments{
+		"pattern": "^(" + strings.Join(earlyQueues, "|") + ")$", "apply-to": "queues", "definition": arguments{"deliver-early": true},
+	})
+	for _, name := range earlyQueues {
+		w.c.await("the queue "+name+" delivers early", func() error {
+			var q api.Queue
+			err := w.c.healthy().api().TryGet("/api/queues/%2F/"+name, &q)
+			if !q.DeliverEarly {
+				return errors.Join(err, errors.New("the API does not show it"))
+			}
+			return nil
+		})
+	}
 }
 
 func (w *workload) startStreams() {
