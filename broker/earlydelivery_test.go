@@ -1,12 +1,14 @@
 package broker
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/must"
 )
 
@@ -455,4 +457,14 @@ func TestCopyOfAnEarlyMessageIsNotEarly(t *testing.T) {
 	if !m.Early() || m.Position() != 42 || copied.Early() {
 		t.Errorf("the original is early: %t, at %d; the copy is early: %t", m.Early(), m.Position(), copied.Early())
 	}
+}
+
+func TestPolicyKeyWaitsForTheClusterVersion(t *testing.T) {
+	n := newTestNode(t)
+	n.classic("q")
+	n.format.Store(dataformat.WorkQueues)
+	n.b.opt.EnableEarlyDelivery = func() error { return errors.New("a node is old") }
+	n.refused(n.policyUpdate("q", enabled("deliver-early")).Run(nil), PreconditionFailed, "cannot set deliver-early in policy 'p': a node is old")
+	n.b.opt.EnableEarlyDelivery = func() error { return nil } // the version rises only now
+	n.ok(n.policyUpdate("q", enabled("deliver-early")).Run(nil))
 }

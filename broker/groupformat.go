@@ -1,8 +1,6 @@
 package broker
 
 import (
-	"slices"
-
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/dataformat"
 )
@@ -69,20 +67,4 @@ func (c *Conn) enableFormatFor(q *Queue) *Error {
 		c.peer.Answered()
 	})
 	return ErrReadWait
-}
-
-// enableDeliveryLimits is enableOffloading for the keys of work queues.
-func (u *PolicyUpdate) enableDeliveryLimits() *Error {
-	i := slices.IndexFunc(u.puts, PolicyDef.LimitsDeliveries)
-	if i < 0 {
-		return nil
-	}
-	err := u.b.enableWorkQueues(false)
-	if err != nil && !u.Imported {
-		return refuse(PreconditionFailed, "cannot set delivery limits in policy '%s': %v", u.puts[i].Name, err)
-	}
-	if err != nil {
-		u.b.log.Warn("a leader of an earlier release would drop the policy's delivery limits", "policy", u.puts[i].Name, "error", err)
-	}
-	return nil
 }

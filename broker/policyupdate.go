@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/firemq/firemq/broker/internal/catalog"
@@ -80,13 +81,9 @@ func (u *PolicyUpdate) Run(r *Review) *Error {
 }
 
 // Commit stores the changes, which then govern new objects. Apply must follow, also after an error.
-// Errors: NotFound (a vhost), PreconditionFailed (a cluster node cannot store the keys of tiered storage
-// or of work queues).
+// Errors: NotFound (a vhost), PreconditionFailed (a cluster node cannot store one of the keys).
 func (u *PolicyUpdate) Commit() (e *Error) {
-	if e := u.enableOffloading(); e != nil {
-		return e
-	}
-	if e := u.enableDeliveryLimits(); e != nil {
+	if e := u.raiseClusterVersion(); e != nil {
 		return e
 	}
 	for _, vhost := range slices.Sorted(maps.Keys(u.changes)) {
@@ -107,20 +104,30 @@ func (u *PolicyUpdate) Commit() (e *Error) {
 	return e
 }
 
-// enableOffloading raises a cluster's version, because a leader of an earlier release would drop the keys
-// of tiered storage. That step is final, so a preview must not take it.
-func (u *PolicyUpdate) enableOffloading() *Error {
-	i := slices.IndexFunc(u.puts, PolicyDef.NeedsFormat11)
-	enable := u.b.opt.Offloading.MayOffload
-	if i < 0 || enable == nil {
-		return nil
-	}
-	err := enable()
-	if err != nil && !u.Imported {
-		return refuse(PreconditionFailed, "cannot set a local retention in policy '%s': %v", u.puts[i].Name, err)
-	}
-	if err != nil {
-		u.b.log.Warn("a leader of an earlier release would drop the policy's local retention", "policy", u.puts[i].Name, "error", err)
+// raiseClusterVersion precedes the keys that a leader of an earlier release would drop, possibly with their
+// whole policy. That step is final, so a preview must not take it.
+func (u *PolicyUpdate) raiseClusterVersion() *Error {
+	for _, feature := range []struct {
+		name   string
+		usedBy func(PolicyDef) bool
+		enable func() error // may be nil
+	}{
+		{"a local retention", PolicyDef.NeedsFormat11, u.b.opt.Offloading.MayOffload},
+		{"delivery limits", PolicyDef.LimitsDeliveries, func() error { return u.b.enableWorkQueues(false) }},
+		{"deliver-early", PolicyDef.SetsEarlyDelivery, u.b.opt.EnableEarlyDelivery},
+	} {
+		i := slices.IndexFunc(u.puts, feature.usedBy)
+		if i < 0 || feature.enable == nil {
+			continue
+		}
+		err := feature.enable()
+		if err != nil && !u.Imported {
+			return refuse(PreconditionFailed, "cannot set %s in policy '%s': %v", feature.name, u.puts[i].Name, err)
+		}
+		if err != nil {
+			u.b.log.Warn("a leader of an earlier release would drop the policy's "+strings.TrimPrefix(feature.name, "a "),
+				"policy", u.puts[i].Name, "error", err)
+		}
 	}
 	return nil
 }

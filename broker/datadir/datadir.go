@@ -218,6 +218,7 @@ func (d *Dir) configure(o *broker.Options, src *source, marker dataformat.Marker
 	o.EnableACLs = d.enableACLs
 	o.EnableQuotas = d.enableQuotas
 	o.EnableWorkQueues = d.enableWorkQueues
+	o.EnableEarlyDelivery = d.enableEarlyDelivery
 	// A later format needs no call from the broker: Open and backups raise it, and the cluster version
 	// keeps older releases out in between.
 	if marker.Format < dataformat.StreamRecords {

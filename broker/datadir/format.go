@@ -68,6 +68,8 @@ func (d *Dir) enableWorkQueues(groups bool) error {
 	return d.requestFormat(dataformat.WorkQueues)
 }
 
+func (d *Dir) enableEarlyDelivery() error { return d.requestFormat(dataformat.EarlyDelivery) }
+
 func (d *Dir) enableFormat(format int) error {
 	if err := d.requestFormat(format); err != nil {
 		return err

@@ -133,6 +133,9 @@ func sets(definition table.Table, feature queuekey.Feature) bool {
 // NeedsFormat13 reports whether the policy has a key of the trash.
 func (p *Policy) NeedsFormat13() bool { return p.needsFormat(dataformat.Trash) }
 
+// SetsEarlyDelivery reports whether the policy has the key deliver-early, with either value.
+func (p *Policy) SetsEarlyDelivery() bool { return p.needsFormat(dataformat.EarlyDelivery) }
+
 // needsFormat reports whether the policy has a key that came with the data format.
 func (p *Policy) needsFormat(format int) bool {
 	return !p.rabbitMQ && slices.ContainsFunc(p.Definition, func(f table.Field) bool { return queuekey.Named(f.Name).Format == format })

@@ -303,10 +303,9 @@ var All = []*Key{
 	},
 
 	{
-		// It needs no Format. An earlier release skips it and waits for the fsync, which breaks no promise.
 		Name: "deliver-early", Value: Switch,
 		Help:   "Selects whether consumers get a message before its fsync. The confirm still follows the fsync.",
-		Policy: queues, Noun: "deliver-early value: use true or false", Import: Unchecked,
+		Policy: queues, Noun: "deliver-early value: use true or false", Format: dataformat.EarlyDelivery, Import: Unchecked,
 	},
 
 	// Work queues

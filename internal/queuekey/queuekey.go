@@ -259,7 +259,7 @@ func PolicyFormat(definition table.Table, rabbitMQ bool) (format int) {
 		switch k := Named(f.Name); {
 		case k.Feature == Offloading: // setting the policy raises the format instead
 		case k.Format == dataformat.Trash: // likewise, turning the trash on does
-		case k.Feature == WorkQueue: // likewise, setting the policy raises a cluster's version
+		case k.Feature == WorkQueue, k.Format == dataformat.EarlyDelivery: // likewise, setting the policy raises a cluster's version
 		case rabbitMQ && k.Format >= dataformat.RabbitMQ43: // earlier releases keep it as an unknown key
 		default:
 			format = max(format, k.Format)
