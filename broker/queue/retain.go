@@ -73,8 +73,8 @@ func (q *Queue) Retained() (n int, bytes int64) {
 	return q.retained.n, q.retained.bytes
 }
 
-// BrowseRetained is Browse for retained dead letters, in retry order. A failed retry moves an entry
-// to the back, so successive calls can return it twice.
+// BrowseRetained is Browse for retained dead letters, in retry order. A retry of all of them moves
+// each failed entry to the back, so successive calls can return it twice.
 func (q *Queue) BrowseRetained(at *Place, limit int, out *[]Entry) (more bool) {
 	before := len(*out)
 	more = q.retained != nil && q.retained.browse(at, limit, out)

@@ -46,3 +46,14 @@ test("one held message is cancelled", async (t) => {
   await page.getByText("1 shown, 1 scanned.").waitFor();
   await page.getByText("kept").first().waitFor();
 });
+
+test("a queue that delivers early has a badge", async (t) => {
+  await api("PUT", "/queues/%2F/quotes", { durable: true });
+  await api("PUT", "/policies/%2F/fast", { pattern: "^quotes$", "apply-to": "queues", definition: { "deliver-early": true } });
+  const page = await open(t, { hash: "#/queues" });
+  await page.getByRole("row", { name: /^quotes / }).getByText("Early", { exact: true }).waitFor();
+  assert.equal(await page.getByText("Early", { exact: true }).count(), 1);
+  await page.getByRole("link", { name: "quotes" }).click();
+  await page.getByRole("tab", { name: "State" }).waitFor();
+  await page.getByText("Early", { exact: true }).waitFor();
+});

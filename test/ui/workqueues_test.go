@@ -13,7 +13,7 @@ func TestWorkQueues(t *testing.T) {
 	t.Parallel()
 	brokertest.Need(t, "/usr/bin/chromium")
 	brokertest.Need(t, "test", "ui", "node_modules", "axe-core")
-	broker := brokertest.Start(t, brokertest.Options{})
+	broker := brokertest.Start(t, brokertest.Options{Data: t.TempDir()})
 	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "node", "--test", "--test-reporter=tap", "workqueues.test.js")

@@ -158,7 +158,7 @@ func (b *Browser) nextBatch(from Cursor, list []Browsed) (_ []Browsed, more bool
 	return list, more
 }
 
-// nextRetained is nextBatch for retained dead letters. Retries reorder them every second, so a
+// nextRetained is nextBatch for retained dead letters. Retries can reorder them, so a
 // cursor is stable only in sequence order, which takes a full scan.
 func (b *Browser) nextRetained(from Cursor, list []Browsed) (_ []Browsed, more bool) {
 	bySeq := func(m Browsed, seq uint64) int { return cmp.Compare(m.Seq, seq) }
