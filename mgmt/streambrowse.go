@@ -7,6 +7,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/policy"
+	"github.com/firemq/firemq/internal/duration"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -38,9 +39,9 @@ func parseStreamTime(text string, now time.Time) (ms int64, ok bool) {
 	if ok {
 		return now.UnixMilli() - age, true
 	}
-	duration, err := time.ParseDuration(text)
+	ago, err := duration.Parse(text)
 	if err == nil {
-		return now.Add(-duration).UnixMilli(), duration > 0
+		return now.Add(-ago).UnixMilli(), ago > 0
 	}
 	t, err := time.Parse(time.RFC3339, text)
 	return t.UnixMilli(), err == nil

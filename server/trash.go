@@ -55,8 +55,12 @@ func parseTrashKeep(s string) (time.Duration, error) {
 
 func parseTrashBytes(s string) (int64, error) {
 	bytes, err := bytesize.Parse(s)
-	if err == nil && bytes == 0 {
+	switch {
+	case err != nil:
+	case bytes == 0:
 		err = errors.New("must be more than 0; --trash-keep 0 turns the trash off")
+	case bytes < 1<<10: // the record of a message takes a large part of that
+		err = errors.New("must be at least 1KiB; add a unit, as in 10GB")
 	}
 	return bytes, err
 }

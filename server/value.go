@@ -16,6 +16,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/firemq/firemq/internal/bytesize"
+	timespan "github.com/firemq/firemq/internal/duration"
 )
 
 // kind is how the values of a setting are spelt.
@@ -200,7 +201,7 @@ func parseMemory(s string) (m MemoryLimit, err error) {
 	if digits, ok := strings.CutSuffix(s, "%"); ok {
 		m.Percent, err = strconv.Atoi(digits)
 		if err != nil || m.Percent < 1 || m.Percent > 100 {
-			return MemoryLimit{}, errors.New("percentage must be between 1% and 100%")
+			return MemoryLimit{}, errors.New("percentage must be a whole number between 1% and 100%")
 		}
 		return m, nil
 	}
@@ -239,14 +240,14 @@ func parseChannelMax(s string) (uint16, error) {
 	return uint16(n), err
 }
 
-// parseDuration reads 1m30s, or seconds without a unit.
+// parseDuration reads 1m30s or 7d, or seconds without a unit.
 func parseDuration(s string) (time.Duration, error) {
 	if s != "" && isPort(s) {
 		s += "s"
 	}
-	d, err := time.ParseDuration(s)
+	d, err := timespan.Parse(s)
 	if err != nil {
-		return 0, errors.New("expected seconds or a duration such as 1m30s")
+		return 0, errors.New("expected seconds or a duration such as 1m30s or 7d")
 	}
 	return d, nil
 }

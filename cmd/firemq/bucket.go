@@ -18,6 +18,7 @@ import (
 
 	"github.com/firemq/firemq/cmd/firemq/internal/console"
 	"github.com/firemq/firemq/internal/bucket"
+	"github.com/firemq/firemq/internal/duration"
 	"github.com/firemq/firemq/internal/points"
 	"github.com/firemq/firemq/server"
 )
@@ -286,7 +287,7 @@ func (*pastTime) Type() string   { return "time" }
 func (*pastTime) String() string { return "" }
 
 func (p *pastTime) Set(text string) error {
-	ago, err := time.ParseDuration(strings.TrimSuffix(text, " ago"))
+	ago, err := duration.Parse(strings.TrimSuffix(text, " ago"))
 	if err == nil && ago >= 0 {
 		p.Time = time.Now().Add(-ago)
 		return nil

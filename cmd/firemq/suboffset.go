@@ -6,10 +6,12 @@ import (
 	"time"
 
 	fire "github.com/firemq/firemq/sdk/go"
+
+	"github.com/firemq/firemq/internal/duration"
 )
 
-// ageUnits are the units of x-max-age that time.ParseDuration lacks.
-var ageUnits = map[byte]time.Duration{'D': 24 * time.Hour, 'M': 30 * 24 * time.Hour, 'Y': 365 * 24 * time.Hour}
+// ageUnits are the units of x-max-age that duration.Parse lacks.
+var ageUnits = map[byte]time.Duration{'M': 30 * 24 * time.Hour, 'Y': 365 * 24 * time.Hour}
 
 // parseOffset parses the value of --offset.
 func parseOffset(text string) (fire.Offset, error) {
@@ -23,7 +25,7 @@ func parseOffset(text string) (fire.Offset, error) {
 	if t, err := time.Parse(time.RFC3339, text); err == nil {
 		return fire.OffsetTime(t), nil
 	}
-	if age, err := time.ParseDuration(text); err == nil && age > 0 {
+	if age, err := duration.Parse(text); err == nil && age > 0 {
 		return fire.OffsetAge(age), nil
 	}
 	n, err := strconv.ParseUint(text[:len(text)-1], 10, 32)

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/firemq/firemq/internal/duration"
 	"github.com/firemq/firemq/internal/misspelt"
 	"github.com/firemq/firemq/mgmt/api"
 )
@@ -103,7 +104,7 @@ func (s seconds) String() string {
 func (s seconds) Type() string { return "seconds" }
 
 func (s seconds) Set(text string) error {
-	d, err := time.ParseDuration(text)
+	d, err := duration.Parse(text)
 	if err != nil {
 		if d, err = time.ParseDuration(text + "s"); err != nil {
 			return fmt.Errorf("invalid duration %q: expected seconds or a duration such as 1m30s", text)

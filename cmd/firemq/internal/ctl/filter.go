@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/firemq/firemq/internal/duration"
 	"github.com/firemq/firemq/internal/ops"
 )
 
@@ -57,20 +57,18 @@ func (a *ageFlag) Type() string { return "age" }
 func (a *ageFlag) String() string { return strconv.FormatFloat(float64(*a), 'f', -1, 64) }
 
 func (a *ageFlag) Set(text string) error {
-	factor := 1.0
-	switch unit := strings.TrimLeft(text, "0123456789."); unit {
-	case "":
+	if !hasUnit(text) {
 		text += "s"
-	case "d", "D":
-		text, factor = strings.TrimSuffix(text, unit)+"h", 24
 	}
-	d, err := time.ParseDuration(text)
+	d, err := duration.Parse(text)
 	if err != nil || d < 0 {
 		return errors.New("expected seconds or an age such as 500ms, 1h30m or 7d")
 	}
-	*a = ageFlag(d.Seconds() * factor)
+	*a = ageFlag(d.Seconds())
 	return nil
 }
+
+func hasUnit(text string) bool { return strings.TrimLeft(text, "0123456789.") != "" }
 
 // notedValue records each use of a flag, because pflag keeps only the last.
 type notedValue struct {

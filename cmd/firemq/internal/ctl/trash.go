@@ -40,8 +40,8 @@ func (p *trashPick) flags(c *cobra.Command) {
 	f.BoolVar(&p.Held, "held", false, "SOURCE is an exchange that held the messages")
 	f.Func("reason", "select by the `reason` of the removal: purged, deleted, rejected, expired, max_length, delivery_limit, unroutable or acknowledged",
 		func(text string) error { return setOnce(&p.Cause, text) })
-	f.Func("since", "select removals from this `time`, in RFC 3339 or as an age such as 2h", timeSetter(&p.Since))
-	f.Func("until", "select removals up to this `time`", timeSetter(&p.Until))
+	f.Func("since", "select removals from this `time`, in RFC 3339, as a date in UTC or as an age such as 2h", timeSetter(&p.Since, 0))
+	f.Func("until", "select removals up to this `time`", timeSetter(&p.Until, 24*time.Hour-time.Second))
 }
 
 func (p *trashPick) idFlag(c *cobra.Command) {
@@ -65,15 +65,22 @@ func setOnce[T any](field *ops.Raw[T], text string) error {
 	return nil
 }
 
+// maxBareAge is the number of seconds from which an age without a unit is probably a date or a Unix time.
+const maxBareAge = 10_000_000
+
 // timeSetter converts an age to a time, so that all requests of a verb select the same messages.
-func timeSetter(field *ops.Raw[string]) func(string) error {
+// timeOfDay is the time that a date stands for.
+func timeSetter(field *ops.Raw[string], timeOfDay time.Duration) func(string) error {
 	return func(text string) error {
 		var seconds ageFlag
-		if seconds.Set(text) == nil {
+		if seconds.Set(text) == nil && (hasUnit(text) || seconds < maxBareAge) {
 			text = secondOf(time.Now().UnixMilli() - int64(seconds*1000))
 		}
+		if date, err := time.Parse(time.DateOnly, text); err == nil {
+			text = secondOf(date.Add(timeOfDay).UnixMilli())
+		}
 		if _, err := time.Parse(time.RFC3339, text); err != nil {
-			return errors.New("expected a time such as 2025-01-31T08:00:00Z, or an age such as 2h")
+			return errors.New("expected a time such as 2025-01-31T08:00:00Z, a date such as 2025-01-31, or an age with a unit such as 2h")
 		}
 		return setOnce(field, text)
 	}
