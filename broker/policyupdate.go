@@ -39,9 +39,12 @@ func NewPolicyUpdate(b *Broker) *PolicyUpdate {
 }
 
 // Put adds the creation or replacement of a policy. Error: PreconditionFailed (a cluster node is too
-// old for one of its keys, or it asks for tiered storage in vain).
+// old for one of its keys, a value is invalid, or it asks for tiered storage in vain).
 func (u *PolicyUpdate) Put(d PolicyDef) *Error {
 	err := u.b.requireFormat(queuekey.PolicyFormat(d.Definition, d.RabbitMQSemantics()))
+	if !u.Imported { // an import warns instead, because an error would stop a start
+		err = cmp.Or(d.CheckValues(), err)
+	}
 	if d.SetsOffloading() && !u.Imported {
 		// A stored policy can still be edited after the bucket has been removed.
 		stored := u.b.Policy(d.VHost, d.Name, d.Operator).SetsOffloading()

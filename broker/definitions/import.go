@@ -15,6 +15,7 @@ import (
 	"github.com/firemq/firemq/internal/kafkaquota"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/internal/misspelt"
+	"github.com/firemq/firemq/internal/queuekey"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/route"
 )
@@ -252,6 +253,7 @@ func (m *importer) readUsers(doc jsonobject.Object) {
 		if !ok {
 			return
 		}
+		m.skipUnknownLimits(name, b)
 		u, err := ParseUser(name, b)
 		if err == nil {
 			err = m.b.CheckUser(&u)
@@ -460,6 +462,11 @@ func (m *importer) readPolicy(b, value jsonobject.Object, operator bool) {
 	}
 	if err := policy.CheckOffloading(nil, p.Definition, m.b.HasBucket()); err != nil {
 		m.warn("%s has a key without effect: %v", what, err)
+	}
+	for _, f := range p.Definition {
+		if reason := p.WhyUnapplied(f); reason != "" && queuekey.Named(f.Name).Feature != queuekey.Offloading {
+			m.warn("%s has a key without effect: %s (%s)", what, f.Name, reason)
+		}
 	}
 	m.policies = append(m.policies, broker.PolicyDef{VHost: vhost, Operator: operator, Policy: p})
 }

@@ -1,6 +1,8 @@
 package policy
 
 import (
+	"cmp"
+	"errors"
 	"strings"
 
 	"github.com/firemq/firemq/frames/table"
@@ -35,17 +37,41 @@ func QueueArguments() (names []string) {
 // Ignored returns "key (reason)" for each key of the policy that has no effect on any object.
 func (p *Policy) Ignored() (list []string) {
 	for _, f := range p.Definition {
-		if k := queuekey.Named(f.Name); k.Ignored != "" {
-			list = append(list, f.Name+" ("+k.Ignored+")")
-		} else if _, ok := ParseAge(f.Value.Str); f.Name == "max-age" && !ok {
-			list = append(list, f.Name+" ("+invalidAge+")")
-		} else if (k.Feature == queuekey.Offloading || k.Feature == queuekey.WorkQueue) && checkValue(k, f.Value) != "" {
-			list = append(list, f.Name+" (invalid value)")
-		} else if p.rabbitMQ && k.Feature == queuekey.Retention {
-			list = append(list, f.Name+" (the policy was imported from RabbitMQ; delete it and set it again)")
+		if reason := cmp.Or(queuekey.Named(f.Name).Ignored, p.WhyUnapplied(f)); reason != "" {
+			list = append(list, f.Name+" ("+reason+")")
 		}
 	}
 	return list
+}
+
+// WhyUnapplied returns the reason for which a supported key has no effect in this policy, or "".
+func (p *Policy) WhyUnapplied(f table.Field) string {
+	k := queuekey.Named(f.Name)
+	if _, ok := ParseAge(f.Value.Str); f.Name == "max-age" && !ok {
+		return invalidAge
+	}
+	if hasInvalidValue(k, f.Value) {
+		return "invalid value"
+	}
+	if p.rabbitMQ && k.Feature == queuekey.Retention {
+		return "the policy was imported from RabbitMQ; delete it and set it again"
+	}
+	return ""
+}
+
+// hasInvalidValue checks the keys that a policy with RabbitMQ's meaning stores with any value.
+func hasInvalidValue(k *queuekey.Key, v table.Value) bool {
+	return k.Import == queuekey.Unchecked && checkValue(k, v) != ""
+}
+
+// CheckValues returns the error that New would give for a value which FromRabbitMQ has accepted.
+func (p *Policy) CheckValues() error {
+	for _, f := range p.Definition {
+		if k := queuekey.Named(f.Name); hasInvalidValue(k, f.Value) {
+			return errors.New(checkPolicyValue(k, f.Value))
+		}
+	}
+	return nil
 }
 
 // Ignored returns "key (reason)" for each x-argument of a queue that has no effect under its

@@ -1,0 +1,72 @@
+package mgmt_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/firemq/firemq/internal/queuekey"
+	"github.com/firemq/firemq/mgmt/api"
+)
+
+func (c *client) importWarnings(document object) string {
+	c.t.Helper()
+	return strings.Join(api.Warnings(c.want(204, "POST", "/definitions", document).header.Values(api.WarningHeader)), "\n")
+}
+
+func policyDocument(key string, value any) (policy, document object) {
+	policy = object{"vhost": "/", "name": "x", "pattern": "^p$", "apply-to": "queues", "definition": object{key: value}}
+	return policy, object{"policies": []any{policy}}
+}
+
+func TestImportNamesEachKeyWithAnInvalidValue(t *testing.T) {
+	c := start(t)
+	for _, k := range queuekey.All {
+		if k.Import != queuekey.Unchecked {
+			continue
+		}
+		policy, document := policyDocument(k.Name, "0,5")
+		if warnings := c.importWarnings(document); strings.Count(warnings, k.Name) != 1 {
+			t.Errorf("%s: the warnings are %q", k.Name, warnings)
+		}
+		c.want(400, "PUT", "/policies/%2F/x", policy) // it would replace the imported one
+		document["product_name"] = "FireMQ"
+		if warnings := c.importWarnings(document); !strings.Contains(warnings, k.Name) {
+			t.Errorf("%s in FireMQ's own file: the warnings are %q", k.Name, warnings)
+		}
+		c.want(204, "DELETE", "/policies/%2F/x", nil)
+		c.want(400, "POST", "/definitions", document)
+	}
+}
+
+func TestImportWarnsOnlyOfKeysWithoutEffect(t *testing.T) {
+	c := start(t)
+	for _, x := range []struct {
+		key   string
+		value any
+		warns bool
+	}{
+		{"trash", false, false},
+		{"trash", "false", true},
+		{"deliver-early", true, false},
+		{"deliver-early", "false", true},
+		{"delivery-rate", "0.5", false},
+		{"group-concurrency", 0, true},
+		{"retention-ms", 1000, true},
+		{"max-age", "7 days", true},
+	} {
+		_, document := policyDocument(x.key, x.value)
+		if warnings := c.importWarnings(document); (warnings != "") != x.warns {
+			t.Errorf("%+v: the warnings are %q", x, warnings)
+		}
+	}
+}
+
+func TestOnlyKnownUserLimitsAreStored(t *testing.T) {
+	c := start(t)
+	user := object{"name": "app", "password": "secret", "tags": "", "limits": object{"max_connections": 1, "max-channels": 2}}
+	if warnings := c.importWarnings(object{"users": []any{user}}); !strings.Contains(warnings, `"max_connections" of user 'app' was skipped`) {
+		t.Errorf("the warnings are %q", warnings)
+	}
+	c.responds("GET /user-limits/app", nil, 200, `"value":{"max-channels":2}`)
+	c.responds("PUT /users/app", user, 400, "max-connections, max-channels")
+}
