@@ -9,8 +9,8 @@ import "slices"
 const (
 	// Current is the format that a standalone broker writes, until it uses a feature of a later one.
 	Current = 10
-	// Newest is the last format that this release reads.
-	Newest = EarlyDelivery
+	// Newest is the last format of a directory that this release reads.
+	Newest = WorkQueues
 )
 
 // The features of each format.
@@ -68,7 +68,7 @@ const (
 )
 
 // byClusterVersion has the newest format that each cluster version allows.
-var byClusterVersion = [...]int{1: 2, 2: 4, 3: 5, 4: 7, 5: 8, 6: 9, 7: 10, 8: 11, 9: 12, 10: 13, 11: 14, 12: 15, 13: Newest}
+var byClusterVersion = [...]int{1: 2, 2: 4, 3: 5, 4: 7, 5: 8, 6: 9, 7: 10, 8: 11, 9: 12, 10: 13, 11: 14, 12: 15, 13: EarlyDelivery}
 
 // MaxClusterVersion is the newest cluster version that this release supports.
 const MaxClusterVersion = len(byClusterVersion) - 1
