@@ -40,7 +40,7 @@ func waits(e *Entry, committed uint64) bool {
 
 // withholds reports whether the delivery of e must wait for the journal.
 func (q *Queue) withholds(e *Entry, committed uint64) bool {
-	return waits(e, committed) && !(q.early && e.Msg.Early())
+	return waits(e, committed) && !(e.Msg.Early() && q.early)
 }
 
 // DeliverEarly lets the messages that are marked as Early leave before their records have committed.

@@ -78,7 +78,6 @@ type Queue struct {
 	retains      bool      // retained is not nil; kept here so that the hot path need not load it
 	closed       bool
 	paused       bool // see Pause
-	early        bool // see DeliverEarly
 	// transit: every ready message was published while a consumer was ready to take it and
 	// nothing was before it that was not in transit too. Meaningless while ready is empty.
 	transit bool
@@ -106,6 +105,7 @@ type Queue struct {
 	requeues uint64    // see Requeues
 	suspects suspectCount
 	retried  bool // see HasRetried
+	early    bool // see DeliverEarly; read only for a message that is marked
 	trimming bool // an excess is left to Expire; see trim.go
 
 	debug debug
