@@ -2,7 +2,7 @@
 # Builds FireMQ and runs the paired benchmark. It needs Linux, taskset and two idle cores.
 #
 #   bench/run.sh [SECONDS [ROUNDS]]   the published comparison; rewrites BENCHMARKS.md and the README
-#   bench/run.sh -publish TABLE...    the same for some tables, such as amqp, mqtt or cluster
+#   bench/run.sh -publish TABLE...    the same for some tables, such as amqp, latency or cluster
 #   bench/run.sh FLAG... [LOAD...]    any brokers and loads; bench/run.sh -help lists them
 #   bench/run.sh cluster | spread     shortcuts for two such runs
 #   bench/run.sh cores [LOAD...]      the rate with 1, 2, 4 and more cores, up to those of the machine

@@ -54,7 +54,7 @@ type broker struct {
 	name                               string
 	quorum, cluster, unpinned, scraped bool
 	delayed, fsync, acls               bool
-	follower, volume                   bool
+	follower, volume, early            bool
 
 	dir       string
 	dataDirs  []string // by node; empty if the data is in dir
@@ -103,11 +103,11 @@ func (s *settings) startOn(ctx context.Context, name string, provide func(nodes 
 	parts := strings.Split(name, "-")
 	options := map[string]*bool{
 		"quorum": &b.quorum, "cluster": &b.cluster, "delayed": &b.delayed, "follower": &b.follower, "volume": &b.volume,
-		"unpinned": &b.unpinned, "scraped": &b.scraped, "fsync": &b.fsync, "acls": &b.acls,
+		"unpinned": &b.unpinned, "scraped": &b.scraped, "fsync": &b.fsync, "acls": &b.acls, "early": &b.early,
 	}
 	for _, suffix := range parts[1:] {
 		if options[suffix] == nil {
-			return nil, fmt.Errorf("unknown suffix %q: use quorum, cluster, follower, delayed, volume, unpinned, scraped, acls or fsync", suffix)
+			return nil, fmt.Errorf("unknown suffix %q: use quorum, cluster, follower, delayed, volume, unpinned, scraped, acls, early or fsync", suffix)
 		}
 		*options[suffix] = true
 	}
@@ -124,7 +124,7 @@ func (s *settings) startOn(ctx context.Context, name string, provide func(nodes 
 		launch = fireMQ(command)
 	} else if !ok {
 		return nil, fmt.Errorf("unknown broker: add -build %s=BINARY, or set BASE to a commit for base", parts[0])
-	} else if b.scraped || b.acls || b.quorum && parts[0] != "rabbitmq" && parts[0] != "jetstream" {
+	} else if b.scraped || b.acls || b.early || b.quorum && parts[0] != "rabbitmq" && parts[0] != "jetstream" {
 		return nil, errors.New("this broker does not support the suffix")
 	}
 	var err error

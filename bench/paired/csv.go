@@ -8,11 +8,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strconv"
 )
 
 var (
-	turnsHeader   = []string{"load", "broker", "round", "cpu_us", "kernel_us", "switches", "messages_s", "p50_ms", "p99_ms", "rss_mib"}
+	turnsHeader = []string{"load", "broker", "round", "cpu_us", "kernel_us", "switches", "messages_s", "p50_ms", "p99_ms", "rss_mib",
+		"confirm_p50_ms", "confirm_p99_ms"}
 	growthHeader  = []string{"case", "broker", "size", "cpu_ms", "stall_ms", "floor_ms", "rss_mib"}
 	backlogHeader = []string{"case", "broker", "backlog_mib", "messages_s", "mib_s", "p99_ms", "other_p99_ms",
 		"read_per_byte", "written_per_byte", "anonymous_mib", "full_percent", "other_persistent_p99_ms"}
@@ -45,8 +47,8 @@ func readSamples(file string) (samples []sample, err error) {
 	return samples, err
 }
 
-// readRatios returns no samples if none have been published.
-func readRatios(file string) (ratioResults, error) {
+// readOptionalSamples returns no samples if none have been published.
+func readOptionalSamples(file string) (results, error) {
 	samples, err := readSamples(file)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
@@ -123,18 +125,23 @@ func writeRows(file string, header []string, rows []row) error {
 	return os.WriteFile(file, text.Bytes(), 0o644)
 }
 
+// readRows accepts a file from before the last columns were added. Their values are 0.
 func readRows(file string, header []string) (rows []row, err error) {
 	text, err := os.ReadFile(file)
 	if err != nil {
 		return nil, err
 	}
-	reader := csv.NewReader(bytes.NewReader(text))
-	reader.FieldsPerRecord = len(header)
-	records, err := reader.ReadAll()
+	records, err := csv.NewReader(bytes.NewReader(text)).ReadAll()
+	if err == nil && len(records) > 0 {
+		n := len(records[0])
+		if n <= csvLabels || n > len(header) || !slices.Equal(records[0], header[:n]) {
+			err = fmt.Errorf("the columns are %q, but must be %q", records[0], header)
+		}
+	}
 	for i := 1; err == nil && i < len(records); i++ {
 		r := row{name: records[i][0], broker: records[i][1], values: make([]float64, len(header)-csvLabels)}
 		r.number, err = strconv.Atoi(records[i][2])
-		for m := 0; err == nil && m < len(r.values); m++ {
+		for m := 0; err == nil && m < len(records[i])-csvLabels; m++ {
 			r.values[m], err = strconv.ParseFloat(records[i][csvLabels+m], 64)
 		}
 		rows = append(rows, r)

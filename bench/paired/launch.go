@@ -82,6 +82,9 @@ func fireMQ(command []string) launcher {
 			if b.shovel {
 				f.Flags = append(f.Flags, "--import", b.path("definitions.json"))
 			}
+			if b.early {
+				f.Flags = append(f.Flags, "--deliver-early")
+			}
 			if b.cluster {
 				f.Flags = append(f.Flags, harness.Flags(cluster[node])...)
 			}

@@ -73,6 +73,7 @@ Ratios of loads are relative to the first broker. A name may have these suffixes
   -unpinned  the broker and the clients share all cores
   -scraped   metrics and the queue list are read every second
   -acls      10,000 Kafka ACLs apply to the clients' user
+  -early     FireMQ runs with --deliver-early
   -fsync     Kafka or JetStream calls fsync before each acknowledgement
 
 `

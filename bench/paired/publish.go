@@ -21,6 +21,7 @@ import (
 const (
 	resultsDir    = "bench/results"
 	turnsFile     = "turns.csv"
+	latencyFile   = "latency.csv"
 	machineSuffix = "-machine.txt" // after the name of a table
 
 	growthFile        = "growth.csv"
@@ -46,7 +47,9 @@ type comparison struct {
 
 // published are the runs behind BENCHMARKS.md. Each starts its own brokers, so a table does not
 // depend on which others are measured with it.
-var published = []comparison{
+var published = slices.Concat(costTables, latencyTables)
+
+var costTables = []comparison{
 	{"amqp", "firemq rabbitmq rabbitmq-quorum lavinmq", "amqp", ""},
 	{"amqp10", "firemq rabbitmq", "amqp10", ""},
 	{"mqtt", "firemq rabbitmq mosquitto lavinmq", "mqtt", ""},
@@ -62,7 +65,7 @@ var published = []comparison{
 }
 
 // maxRounds shortens the tables that have many brokers and loads.
-var maxRounds = map[string]int{"cluster": 5}
+var maxRounds = map[string]int{"cluster": 5, "latency": 8, "cluster-latency": 5}
 
 func publishedTables() (tables []string) {
 	for _, c := range published {
@@ -122,7 +125,10 @@ func (s *settings) publish(ctx context.Context, tables []string) error {
 
 func (s *settings) publishTable(ctx context.Context, table, machine, lavinVersion string) error {
 	file := filepath.Join(resultsDir, turnsFile)
-	old, err := readSamples(file)
+	if isLatencyTable(table) {
+		file = filepath.Join(resultsDir, latencyFile)
+	}
+	old, err := readOptionalSamples(file)
 	if err != nil {
 		return err
 	}
@@ -147,7 +153,7 @@ func (s *settings) publishTable(ctx context.Context, table, machine, lavinVersio
 		machine += fmt.Sprintf("The proxy between cluster nodes added a median of %s ms to a round trip.\n", number(median(s.delays), 3))
 	}
 	return errors.Join(
-		writeSamples(file, results(old).replace(table, fresh)),
+		writeSamples(file, old.replace(table, fresh)),
 		os.WriteFile(filepath.Join(resultsDir, table+machineSuffix), []byte(machine), 0o644),
 		rewriteDocuments("."))
 }

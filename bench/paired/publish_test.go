@@ -4,6 +4,7 @@ package main
 
 import (
 	"io"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -46,7 +47,7 @@ func TestReplaceCasesKeepsOtherCases(t *testing.T) {
 func TestOnlyMeasuredPeersHaveColumns(t *testing.T) {
 	for _, load := range []string{"window-1", "paho-qos0"} {
 		r := slices.Concat(twoRounds("window-1", 1, "firemq", "rabbitmq"), twoRounds(load, 2, "lavinmq"))
-		for _, text := range []string{r.table("amqp"), r.headline()} {
+		for _, text := range []string{r.table("amqp", nil), r.headline()} {
 			if strings.Contains(text, "LavinMQ") != (load == "window-1") {
 				t.Errorf("LavinMQ ran %s:\n%s", load, text)
 			}
@@ -71,13 +72,26 @@ func TestClusterRowsHaveAllColumns(t *testing.T) {
 	for _, c := range comparisonsOf("cluster") {
 		r = append(r, twoRounds("window-1", 1, strings.Fields(c.brokers)...)...)
 	}
-	lines := slices.Collect(strings.Lines(r.table("cluster")))
+	lines := slices.Collect(strings.Lines(r.table("cluster", nil)))
 	if len(lines) != 5 || !strings.Contains(lines[0], "| JetStream with fsync | JetStream |") {
 		t.Errorf("table: %q", lines)
 	}
 	for _, line := range lines {
 		if strings.Count(line, "|") != strings.Count(lines[0], "|") {
 			t.Errorf("this row does not match the header: %s", line)
+		}
+	}
+}
+
+func TestSamplesWithoutTheLastColumnsAreRead(t *testing.T) {
+	file := filepath.Join(t.TempDir(), turnsFile)
+	for column, valid := range map[string]bool{"cpu_us": true, "kernel_us": false} {
+		if err := os.WriteFile(file, []byte("load,broker,round,"+column+"\na,b,1,5\na,b,2,5\n"), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		got, err := readSamples(file)
+		if (err == nil) != valid || valid && !slices.Equal(got, twoRounds("a", 5, "b")) {
+			t.Errorf("%s: %v, %v", column, got, err)
 		}
 	}
 }

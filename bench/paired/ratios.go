@@ -21,6 +21,7 @@ type ratioCase struct {
 	figures      []metric
 	timing
 	volumeLatency time.Duration // 0: the default
+	overConfirm   bool          // each latency is divided by the same percentile of the confirms
 }
 
 // timing is the length of a comparison.
@@ -70,6 +71,40 @@ var ratioCases = []ratioCase{
 		above: "jetstream-cluster-fsync", below: "BUILD-cluster",
 		figures: []metric{cpu}, timing: timing{5, 3 * warmup, time.Second},
 	},
+	{
+		name: "lone-bulk-cpu", title: "One publisher of 300 kB messages: this build / base", load: "300kb",
+		above: "BUILD", below: "base",
+		figures: []metric{cpu}, timing: timing{24, warmup, time.Second / 2},
+	},
+	{
+		name: "cluster-cpu", title: "Window 1 on three nodes: this build / base", load: "window-1",
+		above: "BUILD-cluster", below: "base-cluster",
+		figures: []metric{cpu}, timing: timing{16, warmup, time.Second / 2},
+	},
+	{
+		name: "early-delivery", title: "Early delivery at 1,000/s on a volume: delivery / confirm", load: "paced-1000",
+		above: "firemq-early-volume-unpinned", below: "firemq-early-volume-unpinned", overConfirm: true,
+		figures: []metric{p50, p99}, timing: timing{6, 3 * warmup, time.Second},
+	},
+	{
+		name: "early-cluster", title: "Early delivery at 1,000/s on three nodes with volumes: delivery / confirm", load: "paced-1000",
+		above: "firemq-cluster-early-volume-unpinned", below: "firemq-cluster-early-volume-unpinned", overConfirm: true,
+		figures: []metric{p50, p99}, timing: timing{6, 3 * warmup, time.Second},
+	},
+}
+
+// divisor returns the metric of the broker below that divides the figure m.
+func (c ratioCase) divisor(m metric) metric {
+	if c.overConfirm {
+		return map[metric]metric{p50: confirmP50, p99: confirmP99}[m]
+	}
+	return m
+}
+
+// covers reports whether the case has a ratio for the build. One without BUILD needs a feature that
+// only the first build has.
+func (c ratioCase) covers(build string) bool {
+	return build == ratioBuilds[0] || strings.Contains(c.above+c.below, "BUILD")
 }
 
 func (c ratioCase) pair(build string) (above, below string) {
@@ -157,7 +192,7 @@ func (s *settings) publishRatios(ctx context.Context, names []string, override t
 		return errors.New("-publish measures the simulated volume, so it takes no -dir")
 	}
 	file := filepath.Join(resultsDir, ratiosFile)
-	old, err := readRatios(file)
+	old, err := readOptionalSamples(file)
 	if err != nil {
 		return err
 	}

@@ -37,14 +37,24 @@ func (r ratioResults) table(builds []string) string {
 		for _, m := range c.figures {
 			row := []string{title, metricTitles[m]}
 			for _, build := range builds {
-				above, below := c.pair(build)
-				row = append(row, ratio(r, c.name, above, below, m).String(), results(r).medians(c.name, []string{above, below}, m))
+				row = append(row, r.cells(c, build, m)...)
 			}
 			rows = append(rows, row)
 			title = ""
 		}
 	}
 	return markdown(rows)
+}
+
+// cells returns the ratio and the medians of one figure.
+func (r ratioResults) cells(c ratioCase, build string, m metric) []string {
+	if !c.covers(build) {
+		return []string{"", ""}
+	}
+	a, b := c.pair(build)
+	above, below := values(r, c.name, a, m), values(r, c.name, b, c.divisor(m))
+	medians := number(median(above), 2) + " / " + number(median(below), 2)
+	return []string{pairedRatio(above, below).String(), medians}
 }
 
 // section is empty if no case has been published.

@@ -18,7 +18,7 @@ func TestRatioCasesAreComplete(t *testing.T) {
 		if err != nil || len(found) != 1 || !found[0].durable {
 			t.Errorf("%s needs one load that runs on a cluster: %v", c.name, err)
 		}
-		if above, below := c.pair("firemq"); above == below || c.rounds < 2 || len(c.figures) == 0 {
+		if above, below := c.pair("firemq"); (above == below) != c.overConfirm || c.rounds < 2 || len(c.figures) == 0 {
 			t.Errorf("%s has no ratio", c.name)
 		}
 	}
@@ -45,6 +45,20 @@ func TestRatiosOfTheBaseArePrintedButNotPublished(t *testing.T) {
 	}
 }
 
+func TestEarlyDeliveryIsDividedByItsOwnConfirm(t *testing.T) {
+	const name = "early-delivery"
+	cases, _ := findRatioCases([]string{name})
+	brokers := cases[0].brokers()
+	if len(brokers) != 1 {
+		t.Fatalf("the base has no early delivery, but the brokers are %v", brokers)
+	}
+	s := sample{name, brokers[0], 1, [metrics]float64{p50: 1, p99: 3, confirmP50: 4, confirmP99: 6}}
+	const want = "| p50, ms | 0.250 ±0% | 1.0 / 4.0 |  |  |\n|  | p99, ms | 0.500 ±0% | 3.0 / 6.0 |  |  |\n"
+	if got := (ratioResults{s, s}).table(ratioBuilds); !strings.HasSuffix(got, want) {
+		t.Errorf("printed:\n%s", got)
+	}
+}
+
 func TestInvalidDeploymentsAreRefused(t *testing.T) {
 	for args, want := range map[string]string{
 		"-ratios window-1":             "unknown ratio case",
@@ -53,6 +67,7 @@ func TestInvalidDeploymentsAreRefused(t *testing.T) {
 		"-publish -round-trip 30ms":    "-round-trip must",
 		"-publish -volume-latency 4ms": "-volume-latency must",
 		"-brokers jetstream":           "three nodes",
+		"-brokers lavinmq-early":       "does not support",
 		"-brokers mosquitto-follower":  "does not support",
 	} {
 		err := run(t.Context(), strings.Fields(args), io.Discard)

@@ -18,7 +18,9 @@ const (
 	rate                   // messages per second
 	p50                    // ms from publish to delivery
 	p99
-	memory // resident MiB
+	memory     // resident MiB
+	confirmP50 // ms from publish to confirm
+	confirmP99
 	metrics
 )
 
@@ -68,7 +70,11 @@ func values(samples []sample, load, broker string, m metric) (list []float64) {
 // ratio divides the values of broker a by those of broker b, round by round. That removes the
 // drift that both share.
 func ratio(samples []sample, load, a, b string, m metric) estimate {
-	above, below := values(samples, load, a, m), values(samples, load, b, m)
+	return pairedRatio(values(samples, load, a, m), values(samples, load, b, m))
+}
+
+// pairedRatio overwrites above.
+func pairedRatio(above, below []float64) estimate {
 	if len(above) != len(below) || slices.Contains(below, 0) {
 		return estimate{}
 	}

@@ -13,6 +13,7 @@ import (
 
 var brokerTitles = map[string]string{
 	"firemq": "FireMQ", "firemq-cluster": "FireMQ", "mosquitto": "mosquitto", "lavinmq": "LavinMQ",
+	"firemq-early": "FireMQ, early delivery", "firemq-cluster-early": "FireMQ, early delivery",
 	"rabbitmq": "RabbitMQ", "rabbitmq-quorum": "RabbitMQ quorum", "rabbitmq-cluster": "RabbitMQ cluster",
 	"rabbitmq-delayed": "RabbitMQ cluster", "kafka": "Kafka", "kafka-fsync": "Kafka with fsync",
 	"rabbitmq-follower": "RabbitMQ cluster", "jetstream-cluster": "JetStream", "jetstream-follower": "JetStream",
@@ -24,7 +25,7 @@ var metricTitles = map[metric]string{cpu: "CPU, µs", rate: "Messages per second
 // results are the samples of the published comparison.
 type results []sample
 
-var generated = regexp.MustCompile(`(?s)<!-- begin (\w+) -->\n.*?<!-- end `)
+var generated = regexp.MustCompile(`(?s)<!-- begin ([\w-]+) -->\n.*?<!-- end `)
 
 // rewriteDocuments replaces the marked sections of the documents in root.
 func rewriteDocuments(root string) error {
@@ -47,23 +48,32 @@ func rewriteDocuments(root string) error {
 	if err := os.WriteFile(filepath.Join(root, resultsDir, mixedPlotFile), []byte(mixed.plot()), 0o644); err != nil {
 		return err
 	}
-	ratios, err := readRatios(filepath.Join(root, resultsDir, ratiosFile))
+	latency, err := readOptionalSamples(filepath.Join(root, resultsDir, latencyFile))
+	if err != nil {
+		return err
+	}
+	ratios, err := readOptionalSamples(filepath.Join(root, resultsDir, ratiosFile))
 	if err != nil {
 		return err
 	}
 	r := results(samples)
 	sections := map[string]string{
-		"headline": r.headline(), "wins": r.wins(), "memory": r.memory(),
+		"headline": r.headline(), "wins": r.wins(latency), "memory": r.memory(),
 		"growth": readText(filepath.Join(root, resultsDir, growthMachineFile)) + "\n" + growth.table("firemq"),
 		"mixed":  readOrigins(filepath.Join(root, resultsDir, mixedMachineFile)).describe(mixed.brokers(), mixedTitle) + "\n" + mixed.table(),
-		"ratios": ratios.section(readOrigins(filepath.Join(root, resultsDir, ratiosMachineFile))),
+		"ratios": ratioResults(ratios).section(readOrigins(filepath.Join(root, resultsDir, ratiosMachineFile))),
 		"volume": volumeHeadline(mixed, backlogs),
 	}
 	if len(backlogs) > 0 {
 		sections["backlog"] = readText(filepath.Join(root, resultsDir, backlogMachineFile)) + "\n" + backlogs.table()
 	}
 	for _, table := range publishedTables() {
-		sections[table] = readText(filepath.Join(root, resultsDir, table+machineSuffix)) + "\n" + r.table(table)
+		origin := readText(filepath.Join(root, resultsDir, table+machineSuffix))
+		if isLatencyTable(table) {
+			sections[table] = latency.latencySection(comparisonsOf(table)[0], origin)
+		} else {
+			sections[table] = origin + "\n" + r.table(table, latency)
+		}
 	}
 	stateMachineOnce(sections)
 	for _, name := range []string{"BENCHMARKS.md", "README.md"} {
@@ -121,12 +131,13 @@ func (r results) measured(c comparison) []string {
 	return brokers[:1+len(peers)]
 }
 
-func (r results) table(name string) string {
+// table refers to the latency tables for the loads that those have.
+func (r results) table(name string, latency results) string {
 	comparisons := comparisonsOf(name)
 	peers := r.measured(comparisons[0])[1:]
 	rows := [][]string{tableHeader(peers...)}
 	for _, c := range comparisons {
-		rows = append(rows, r.rows(c, len(peers))...)
+		rows = append(rows, r.rows(c, len(peers), latency)...)
 	}
 	return markdown(rows)
 }
@@ -140,7 +151,7 @@ func tableHeader(peers ...string) []string {
 }
 
 // rows has the loads that FireMQ has run. A comparison may omit the last peers of its table.
-func (r results) rows(c comparison, peerColumns int) (rows [][]string) {
+func (r results) rows(c comparison, peerColumns int, latency results) (rows [][]string) {
 	brokers := r.measured(c)
 	own, peers := brokers[0], brokers[1:]
 	for _, l := range c.findLoads() {
@@ -155,8 +166,11 @@ func (r results) rows(c comparison, peerColumns int) (rows [][]string) {
 		for range peerColumns - len(peers) {
 			row = append(row, "")
 		}
-		for _, m := range []metric{kernel, rate, p50} {
-			row = append(row, r.medians(l.name, brokers, m))
+		row = append(row, r.medians(l.name, brokers, kernel), r.medians(l.name, brokers, rate))
+		if latency.has(l.name, own) {
+			row = append(row, "See [Latency](#latency)")
+		} else {
+			row = append(row, r.medians(l.name, brokers, p50))
 		}
 		rows = append(rows, row)
 	}
@@ -199,22 +213,27 @@ func volumeHeadline(mixed mixedResults, backlogs backlogResults) string {
 	})
 }
 
-// wins lists every figure in which a peer is better by more than the error.
-func (r results) wins() string {
+// wins lists every figure in which a peer is better by more than the error, except for the figures of
+// the latency tables.
+func (r results) wins(latency results) string {
 	rows := [][]string{{"Load", "Peer", "Figure", "FireMQ / peer"}}
-	for _, c := range published {
+	for _, c := range costTables {
 		brokers := r.measured(c)
 		for _, l := range c.findLoads() {
+			figures := []metric{cpu, rate}
+			if !latency.has(l.name, brokers[0]) {
+				figures = append(figures, p50, p99)
+			}
 			for _, peer := range brokers[1:] {
-				rows = append(rows, r.winsOf(l.name, groupTitles[l.group]+l.title+c.note, brokers[0], peer)...)
+				rows = append(rows, r.winsOf(l.name, groupTitles[l.group]+l.title+c.note, brokers[0], peer, figures)...)
 			}
 		}
 	}
 	return markdown(rows)
 }
 
-func (r results) winsOf(load, title, own, peer string) (rows [][]string) {
-	for _, m := range []metric{cpu, rate, p50, p99} {
+func (r results) winsOf(load, title, own, peer string, figures []metric) (rows [][]string) {
+	for _, m := range figures {
 		worse, better := own, peer
 		if m == rate {
 			worse, better = peer, own

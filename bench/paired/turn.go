@@ -35,6 +35,8 @@ type turn struct {
 
 	messages float64       // delivered between begin and end
 	p50, p99 time.Duration // from publish to delivery; 0 if unknown
+
+	confirms bench.Latency // zero if unknown
 }
 
 // reading is the state of the counters at one moment.
@@ -145,6 +147,8 @@ func (t *turn) sample(load string, round int) sample {
 	s.values[rate] = t.messages / t.to.at.Sub(t.from.at).Seconds()
 	s.values[p50] = t.p50.Seconds() * 1e3
 	s.values[p99] = t.p99.Seconds() * 1e3
+	s.values[confirmP50] = t.confirms.P50 / 1e3
+	s.values[confirmP99] = t.confirms.P99 / 1e3
 	s.values[memory] = float64(t.to.usage.RSS) / (1 << 20)
 	return s
 }
