@@ -61,7 +61,7 @@ var loads = []load{
 	persistent("paced-20", "other", "Paced at 20/s", bench.Options{Rate: 20}),
 	persistent("paced-200", "other", "Paced at 200/s", bench.Options{Rate: 200}),
 	persistent("paced-6000", "other", "Paced at 6,000/s", bench.Options{Rate: 6000}),
-	persistent("300kb", "other", "300 kB, window 100", bench.Options{Size: 300_000, Window: 100}),
+	persistent("300kb", "other", "300 kB, window 32", bench.Options{Size: 300_000, Window: 32}),
 	persistent("reconnect", "other", "A connection per publish", bench.Options{Reconnect: true, Window: 1}),
 	persistent("topic", "other", "10,000 topic bindings",
 		bench.Options{ExchangeType: "topic", Queues: 10, Keys: 1000, BindKeys: true}),

@@ -72,9 +72,9 @@ var ratioCases = []ratioCase{
 		figures: []metric{cpu}, timing: timing{5, 3 * warmup, time.Second},
 	},
 	{
-		name: "lone-bulk-cpu", title: "One publisher of 300 kB messages: this build / base", load: "300kb",
-		above: "BUILD", below: "base",
-		figures: []metric{cpu}, timing: timing{24, warmup, time.Second / 2},
+		name: "lone-bulk-cpu", title: "One publisher of 300 kB messages on a volume: this build / base", load: "300kb",
+		above: "BUILD-volume-unpinned", below: "base-volume-unpinned",
+		figures: []metric{cpu, rate}, timing: timing{12, 3 * warmup, time.Second},
 	},
 	{
 		name: "cluster-cpu", title: "Window 1 on three nodes: this build / base", load: "window-1",
