@@ -12,13 +12,20 @@ import (
 // gateRetry is the time that resumed publishers get to start a commit, before others take their turn.
 const gateRetry = time.Millisecond
 
-// paceBulk makes a bulk publisher wait for its turn. It has just stored n bytes.
-func (c *Conn) paceBulk(n int64) {
-	b := c.b
-	// The journal writes one large message while it hashes the next, so a commit needs several.
-	const largeMessages = 6
-	limit := min(max(largeMessages*n, b.backlog.Target()), 3*b.backlog.Target())
-	if b.backlog != nil && c.account.Stored(n, b.store.Committed()) && b.store.Pending() > limit {
+func (ch *Channel) waiter() flow.Waiter { return flow.ChannelWaiter(ch.conn.number, ch.number) }
+
+// paceBulk makes a bulk publisher wait for its turn. The channel has just stored n bytes.
+func (ch *Channel) paceBulk(n int64) {
+	c, b := ch.conn, ch.conn.b
+	if b.backlog == nil {
+		return
+	}
+	if !c.account.Stored(n, b.store.Committed()) {
+		b.backlog.NoteWait(ch.waiter()) // even without confirms, its deliveries wait for the commit
+		return
+	}
+	b.backlog.NoteBulk(&c.account, ch.waiter(), c.begin().mono)
+	if b.store.Pending() > b.backlog.BulkLimit(n) {
 		c.account.WaitInTurn(n)
 		if !b.store.Behind() { // otherwise a commit follows, which opens the gate
 			b.done.Signal()
@@ -27,7 +34,7 @@ func (c *Conn) paceBulk(n int64) {
 }
 
 func (b *Broker) openGate() {
-	state := flow.BacklogState{Committed: b.store.Committed(), Pending: b.store.Pending(), Target: b.backlog.Target()}
+	state := flow.BacklogState{Committed: b.store.Committed(), Pending: b.store.Pending(), Target: b.backlog.BulkTarget()}
 	more := b.budget.OpenGateInTurn(state, func() bool {
 		return b.store.Pending() < b.highWater()/2 && !b.store.Full() && !b.pager.behind(true)
 	})
@@ -37,4 +44,4 @@ func (b *Broker) openGate() {
 }
 
 // CommitBacklog returns the uncommitted bytes above which bulk publishers wait now.
-func (u *Usage) CommitBacklog() int64 { return u.b.backlog.Target() }
+func (u *Usage) CommitBacklog() int64 { return u.b.backlog.BulkTarget() }

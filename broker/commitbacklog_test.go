@@ -49,13 +49,14 @@ func TestOnlyBulkPublishersWaitAtTheBacklogTarget(t *testing.T) {
 			for range 40 {
 				c := connect(t, n.b)
 				defer c.Close()
+				c.publishUntilPaused(destination, 2)
+				n.publish("", destination, "small")
+				n.end()
 				if !c.publishUntilPaused(destination, 30) {
 					t.Fatalf("a bulk publisher continues with %d pending bytes", n.b.store.Pending())
 				}
 				bulk = append(bulk, c)
 			}
-			n.publish("", destination, "small")
-			n.end()
 			if n.publishUntilPaused("transient", 10) {
 				t.Error("a client that stores little has to wait")
 			}
@@ -65,6 +66,94 @@ func TestOnlyBulkPublishersWaitAtTheBacklogTarget(t *testing.T) {
 				must.Eventually(t, "the publisher resumes", func() bool { return !c.waitsForJournal() })
 			}
 		})
+	}
+}
+
+// pausesAtTarget stalls the disk, and publishes twice the target of the backlog.
+// meanwhile runs when the client has become a bulk publisher.
+func (n *testNode) pausesAtTarget(c *client, meanwhile func()) bool {
+	n.syncs.Shut()
+	c.publishUntilPaused("queue", 3)
+	meanwhile()
+	paused := c.publishUntilPaused("queue", 2*int(n.b.backlog.Target())/len(bulkBody))
+	n.syncs.Open()
+	must.Eventually(n.test, "the backlog is committed", func() bool { return n.b.store.Pending() == 0 && !c.waitsForJournal() })
+	return paused
+}
+
+func TestLoneBulkPublisherHasALargerBacklog(t *testing.T) {
+	n := newBacklogNode(t, 10*time.Millisecond)
+	n.ok(n.ch.Confirms())
+	n.syncs.Shut()
+	if !n.publishUntilPaused("queue", 300) {
+		t.Fatal("the backlog has no limit")
+	}
+	limit := flow.LoneFactor * n.b.backlog.Target()
+	if pending := n.b.store.Pending(); pending <= limit || pending > limit+2*int64(len(bulkBody)) {
+		t.Errorf("the publisher has stopped at %d pending bytes, and the limit is %d", pending, limit)
+	}
+}
+
+func TestEveryWaitForACommitPacesBulkPublishers(t *testing.T) {
+	publishTo := func(queue string) func(_, other *client) {
+		return func(_, other *client) {
+			other.publish("", queue, "small")
+			other.end()
+		}
+	}
+	for _, c := range []struct {
+		name  string
+		act   func(bulk, other *client)
+		paces bool
+	}{
+		{"nothing", func(_, _ *client) {}, false},
+		{"transient queue", publishTo("transient"), false},
+		{"queue", publishTo("queue"), true},
+		{"stream", publishTo("stream"), true},
+		{"declaration", func(_, other *client) {
+			other.declare(QueueDeclare{Name: "new", Durable: true})
+			other.ch.Answer([]byte("declared"))
+			other.end()
+		}, true},
+		{"HTTP request", func(_, other *client) {
+			other.declare(QueueDeclare{Name: "new", Durable: true})
+			other.end()
+			other.b.Settled()
+		}, true},
+		{"second channel", func(bulk, _ *client) {
+			ch, e := bulk.Open(2, bulk.sink)
+			bulk.ok(e)
+			second := &client{t: bulk.t, Conn: bulk.Conn, ch: ch}
+			publishTo("queue")(nil, second)
+		}, true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			n := newBacklogNode(t, 10*time.Millisecond)
+			bulk, other := connect(t, n.b), connect(t, n.b)
+			defer bulk.Close()
+			defer other.Close()
+			if paced := n.pausesAtTarget(bulk, func() { c.act(bulk, other) }); paced != c.paces {
+				t.Errorf("the bulk publisher is paced: %t", paced)
+			}
+		})
+	}
+}
+
+func TestRareNeighbourIsRemembered(t *testing.T) {
+	n := newBacklogNode(t, 10*time.Millisecond)
+	bulk := connect(t, n.b)
+	defer bulk.Close()
+	n.pausesAtTarget(bulk, func() {
+		n.publish("", "queue", "small")
+		n.end()
+	})
+	n.clock.Add(flow.NeighbourMillis - 1)
+	if !n.pausesAtTarget(bulk, func() {}) {
+		t.Error("the neighbour is forgotten early")
+	}
+	n.clock.Add(1)
+	if n.pausesAtTarget(bulk, func() {}) {
+		t.Error("the publisher is paced without a neighbour")
 	}
 }
 

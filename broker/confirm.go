@@ -109,6 +109,9 @@ func (ch *Channel) settleConfirms(t *turn) {
 	if answered {
 		ch.peer.Answered()
 	}
+	if waiting {
+		ch.conn.b.backlog.NoteWait(ch.waiter())
+	}
 	if await {
 		ch.conn.b.done.AwaitChannel(ch, committed)
 	}

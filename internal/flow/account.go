@@ -43,6 +43,7 @@ type Account struct {
 	turnBytes   atomic.Int64 // not 0 while it waits in turn
 
 	bulk, smallReads bool
+	hasMarked        bool  // see Backlog.NoteBulk
 	backlogShare     int64 // published while the journal was behind
 	overdraft        int64 // objects created beyond the budget
 	use              alarmUse

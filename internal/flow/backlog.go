@@ -32,6 +32,8 @@ type Backlog struct {
 	delay  time.Duration
 	target atomic.Int64
 
+	neighbours neighbours
+
 	latencies  [8]time.Duration // of the latest small writes, newest first; 0 until measured
 	sinceSmall int              // commits
 	otherBytes int64            // of the current commit, outside the journal
@@ -47,7 +49,7 @@ func NewBacklog(delay time.Duration) *Backlog {
 	return b
 }
 
-// Target returns the uncommitted bytes above which bulk writers wait.
+// Target returns the uncommitted bytes above which bulk writers wait. See also BulkTarget.
 func (b *Backlog) Target() int64 {
 	if b == nil {
 		return MaxBacklog

@@ -10,7 +10,7 @@
 //   - Caps: incomplete input and declared objects cannot be paged, so each has a share of the limit.
 //
 // A Backlog bounds the uncommitted data by the time that it takes to write. Above that, bulk
-// publishers take turns at the gate.
+// publishers take turns at the gate. The bound is higher while nothing else waits for a commit.
 //
 // Disk space has a credit of its own, which writers reserve in advance; see DiskCredit. A write
 // without credit waits at the DiskGate.

@@ -1,9 +1,21 @@
 package store
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/firemq/firemq/internal/flow"
+)
 
 // Behind reports whether the pending bytes exceed their target; see flow.Backlog.
 func (s *Store) Behind() bool { return s.Pending() > s.options.Backlog.Target() }
+
+// NoteWait keeps commits small for a caller that is about to wait for the record at pos, and is not
+// a channel.
+func (s *Store) NoteWait(pos Position) {
+	if pos >= s.Committed() {
+		s.options.Backlog.NoteWait(flow.Anonymous)
+	}
+}
 
 // Pacer keeps a group of background writers from delaying the confirms of publishers. The zero value is
 // ready, and it is safe for concurrent use.

@@ -148,6 +148,7 @@ func (s *Store) Sync(pos Position) error {
 	if s.j == nil || pos == 0 {
 		return nil
 	}
+	s.NoteWait(pos)
 	return s.j.Sync(pos)
 }
 
@@ -156,6 +157,7 @@ func (s *Store) SyncUnlessStalled(pos Position) error {
 	if s.j == nil {
 		return nil
 	}
+	s.NoteWait(pos)
 	return s.j.SyncUnlessStalled(pos)
 }
 

@@ -172,7 +172,8 @@ func (s *Store) commitSummary(records [][]byte, pos Position) error {
 		for _, record := range window {
 			last = s.appendState(record)
 		}
-		if err := s.Sync(last); err != nil {
+		// Every bulk load causes summaries and no client waits for one, so this omits NoteWait.
+		if err := s.j.Sync(last); err != nil {
 			return err
 		}
 	}
