@@ -29,7 +29,7 @@ var guarantees = map[string]guarantee{
 	"firemq":                  {localFsync, localFsync},
 	"firemq-early":            {localFsync, noWait},
 	"lavinmq":                 {"`syncfs`", noWait},
-	"rabbitmq":                {"page cache at most", noWait},
+	"rabbitmq":                {"no fsync", noWait},
 	"rabbitmq-quorum":         {localFsync, localFsync},
 	"firemq-cluster":          {majorityFsync, majorityFsync},
 	"firemq-cluster-early":    {majorityFsync, noWait},
