@@ -125,7 +125,7 @@ func TestCtl(t *testing.T) {
 		{[]string{"list", "queues", "--user", "app", "--pass", "s3cret"}, "", "!wrong user or password"},
 		{[]string{"list", "permissions"}, "", `^app\.`},
 		{[]string{"set-topic-permissions", "app", "amq.topic", "--write", `^a\.`}, "", "topic permissions of app on amq.topic in / set"},
-		{[]string{"set-topic-permissions", "app", "events", "--read", "^b"}, "", "topic permissions of app on events in / set"},
+		{[]string{"set-topic-permissions", "app", "events", "--read", "^b"}, "", "topic permissions of app on events in / set\n  write: .*\n  read:  ^b\n"},
 		{[]string{"set-topic-permissions", "app", "absent"}, "", "!exchange absent not found: see firemq ctl list exchanges"},
 		{[]string{"set-topic-permissions", "absent", "events"}, "", "!user absent not found: see firemq ctl list users"},
 		{[]string{"clear-topic-permissions", "app", ""}, "", "!EXCHANGE is empty"},

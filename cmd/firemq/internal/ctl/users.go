@@ -64,7 +64,8 @@ func (x *ctl) topicPermissionVerbs() []*cobra.Command {
 		x.warnUnlessTopic(a[1])
 		body := ops.TopicPermissionChange{Exchange: a[1], Write: write, Read: read}
 		return x.change(ops.PutTopicPermission.With(body, x.vhost, a[0]),
-			"topic permissions of %s on %s in %s set", printable(a[0]), printable(a[1]), printable(x.vhost))
+			"topic permissions of %s on %s in %s set\n  write: %s\n  read:  %s",
+			printable(a[0]), printable(a[1]), printable(x.vhost), printable(write), printable(read))
 	})
 	set.Example = `  firemq ctl set-topic-permissions device amq.topic --write '^devices\.{client_id}\.' --read '^commands\.'`
 	set.Flags().StringVar(&write, "write", ".*", "pattern of routing keys that the user may publish with")
