@@ -86,6 +86,13 @@ func TestRabbitMQKeys(t *testing.T) {
 	}
 }
 
+func TestAnyAtomDisablesTheConsumerTimeout(t *testing.T) {
+	for _, atom := range []string{"false", "undefined", "infinity", "none"} {
+		env := environment("RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS", "-rabbit consumer_timeout "+atom)
+		wantSettings(t, mustResolve(t, Sources{RabbitMQDir: etc(t), Env: env}), "consumer-timeout=0")
+	}
+}
+
 func TestRabbitMQErlangFormat(t *testing.T) {
 	dir := etc(t, "rabbitmq.config", `%% comment
 [{rabbit, [{loopback_users, []}, {tcp_listeners, [{"127.0.0.1", 6000}]}, {default_pass, <<"a%\"b">>},

@@ -30,7 +30,7 @@ var brokerRules = []rule{
 	{"max_message_size", setting("max-message-size")},
 	{"channel_max max_channels_per_connection", mapping{flag: "channel-max", aliases: spellings{"0": "65535"}}.apply},
 	{"handshake_timeout", mapping{flag: "handshake-timeout", unit: "ms", aliases: spellings{"infinity": "10m"}}.apply},
-	{"consumer_timeout", mapping{flag: "consumer-timeout", unit: "ms", aliases: spellings{"undefined": "0", "infinity": "0"}}.apply},
+	{"consumer_timeout", setConsumerTimeout},
 	{"connection_max max_connections", mapping{flag: "max-connections", aliases: spellings{"infinity": "0"}}.apply},
 	{"ranch_connection_max", unless("connection_max", unless("max_connections", limit("max-connections")))},
 	{"channel_tx_message_max", limit("max-tx-messages")},
@@ -213,4 +213,15 @@ func checkImportBackend(_ *loader, e entry) verdict {
 		return refuse("only local_filesystem is supported; download the definitions and name the file in definitions.local.path")
 	}
 	return verdict{Satisfied, "FireMQ imports local files"}
+}
+
+var atom = regexp.MustCompile(`^[a-z][A-Za-z0-9_@]*$`)
+
+// setConsumerTimeout follows RabbitMQ, where any atom, such as undefined or false, disables the timeout.
+func setConsumerTimeout(l *loader, e entry) verdict {
+	m := mapping{flag: "consumer-timeout", unit: "ms"}
+	if atom.MatchString(e.value) {
+		m.aliases = spellings{e.value: "0"}
+	}
+	return m.apply(l, e)
 }
