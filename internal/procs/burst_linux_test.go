@@ -9,7 +9,7 @@ import (
 )
 
 func TestOnlyTheCoreOfABurstYieldsToIt(t *testing.T) {
-	defer reserve(time.Hour)()
+	defer reserve(time.Hour, 0)()
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	var allowed unix.CPUSet

@@ -2,11 +2,18 @@
 
 package procs
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+	"time"
+)
 
-// Reserve does nothing on this platform, so no Event uses a futex.
+// Reserve does nothing on this platform, so no Event or Nap uses a futex.
 
 func (*Sleeper) futexWait(*atomic.Uint32) { panic("BUG: procs: no futex on this platform") }
+
+func futexWaitFor(*atomic.Uint32, uint32, time.Duration) {
+	panic("BUG: procs: no futex on this platform")
+}
 
 func futexWake(*atomic.Uint32) { panic("BUG: procs: no futex on this platform") }
 

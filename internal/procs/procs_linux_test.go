@@ -26,7 +26,7 @@ func TestExplicitGOMAXPROCSIsKept(t *testing.T) {
 func TestReservationFollowsTheCPULimit(t *testing.T) {
 	runtime.SetDefaultGOMAXPROCS()
 	before := runtime.GOMAXPROCS(0)
-	release := reserve(time.Millisecond)
+	release := reserve(time.Millisecond, 0)
 	expect := func(cores int) {
 		t.Helper()
 		poll := time.NewTicker(time.Millisecond)
@@ -92,6 +92,6 @@ func TestEventLosesNoSignal(t *testing.T) {
 		}
 	}
 	t.Run("channel", exchange)
-	defer reserve(time.Hour)()
+	defer reserve(time.Hour, 0)()
 	t.Run("futex", exchange)
 }

@@ -2,15 +2,7 @@ package procs
 
 import (
 	"syscall"
-	"time"
 	_ "unsafe" // for go:linkname
-)
-
-const (
-	// retakeAfter is the time after which the runtime takes the P from a thread in a system call.
-	retakeAfter = 10 * time.Millisecond
-	// sparseSleeps is how many sleeps give up their P after a long one. One message causes several.
-	sparseSleeps = 8
 )
 
 // Sleeper makes the system calls in which one goroutine waits for work.
@@ -20,10 +12,14 @@ const (
 // After a long sleep, the next few therefore give up the P at once.
 type Sleeper struct{ sparse int }
 
-// Sleep makes a system call and returns its result, which is negative after an error.
+// Sleep makes a system call and returns its result, which is negative after an error. Without spare Ps
+// it fails at once, because other goroutines need the P.
 //
 //go:uintptrescapes
 func (s *Sleeper) Sleep(trap, a, b, c, d uintptr) int {
+	if !Reserved() {
+		return -1
+	}
 	began := Now()
 	var result uintptr
 	if s.sparse > 0 {

@@ -8,6 +8,7 @@ import (
 )
 
 func TestSleeperGivesUpItsPOnlyAfterALongSleep(t *testing.T) {
+	defer reserve(time.Hour, 0)()
 	var s Sleeper
 	var word atomic.Uint32
 	for range 2 { // first with the P, then without
