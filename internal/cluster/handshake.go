@@ -201,7 +201,7 @@ func (n *Node) accept(listener net.Listener) {
 			return
 		}
 		n.running.Go(func() {
-			c := newPeerConn(socket, tls.Server, n.tls)
+			c := newPeerConn(withNaps(socket), tls.Server, n.tls)
 			defer context.AfterFunc(n.ctx, c.closeOnDone)()
 			ticket.OnEvict(c.closeOnDone)
 			ticket.Idle()

@@ -31,7 +31,8 @@ var errForwarding = errors.New("this node cannot forward clients to the leader; 
 
 // forwarding is the part of a Node that relays clients to the leader.
 type forwarding struct {
-	tunnels atomic.Int64
+	tunnels      atomic.Int64
+	tunnelWrites atomic.Uint64 // to the connections that tunnels share
 	// entries maps the Origin.Local of each open tunnel on the leader to its tunnelEntry.
 	// The keys are pointers, so equal addresses on different machines are distinct.
 	entries sync.Map
@@ -230,7 +231,7 @@ func (n *Node) connectMux(ctx context.Context, v view) (*forwarded.Mux, error) {
 		}
 		return nil, err
 	}
-	mux := forwarded.NewMux(newBulkConn(c), nil)
+	mux := forwarded.NewMux(n.newBulkConn(c), nil)
 	n.running.Go(func() {
 		defer release()
 		n.serveWatched(mux, c, leader, func(fails bool) { n.setForwardingFails(v, fails) })
@@ -318,15 +319,19 @@ func (t *tunnel) Close() error {
 }
 
 // bulkConn reads and writes many TLS records with one system call.
-type bulkConn struct{ *peerConn }
+type bulkConn struct {
+	*peerConn
+	writes *atomic.Uint64
+}
 
-func newBulkConn(c *peerConn) bulkConn {
+func (n *Node) newBulkConn(c *peerConn) bulkConn {
 	c.SetDeadline(time.Time{})
 	c.socket.readAhead()
-	return bulkConn{c}
+	return bulkConn{c, &n.tunnelWrites}
 }
 
 func (c bulkConn) Write(p []byte) (int, error) {
+	c.writes.Add(1)
 	c.socket.hold()
 	n, err := c.Conn.Write(p)
 	return n, errors.Join(err, c.socket.release())
@@ -354,7 +359,7 @@ func (n *Node) serveClients(c *peerConn, h hello) error {
 	case forClient:
 		return n.receiveClient(c, h.Report.Name)
 	case forClients:
-		mux := forwarded.NewMux(newBulkConn(c), func(s *forwarded.Stream) {
+		mux := forwarded.NewMux(n.newBulkConn(c), func(s *forwarded.Stream) {
 			n.running.Go(func() {
 				if err := n.receiveClient(s, h.Report.Name); err != nil {
 					s.Close()
