@@ -4,6 +4,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"runtime"
 	"sync"
 	"syscall"
 	"time"
@@ -59,9 +60,15 @@ func allowNaps(socket net.Conn) {
 func (c *nappingConn) Read(p []byte) (int, error) {
 	busy := c.mayNap && c.cadence.Brisk()
 	c.mu.Lock()
+	wasPolled := c.polled != nil
 	if busy && !expired(c.readBy) && c.leavePoller() {
 		fd := c.fd
 		c.mu.Unlock()
+		if wasPolled {
+			// This thread may have been the one that waits for timers and for the other sockets.
+			// Gosched wakes a successor.
+			runtime.Gosched()
+		}
 		readable := awaitInput(fd) // reads nothing, so it does no harm if fd has been closed and reused
 		c.mu.Lock()
 		if readable && c.polled == nil {
