@@ -9,8 +9,6 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/firemq/firemq/internal/procs"
 )
 
@@ -110,13 +108,8 @@ func (c *nappingConn) leavePoller() bool {
 	if c.polled == nil || c.writers > 0 {
 		return c.polled == nil
 	}
-	raw, err := c.polled.SyscallConn()
-	if err != nil {
-		return false
-	}
-	var dupErr error
-	err = raw.Control(func(fd uintptr) { c.fd, dupErr = unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0) })
-	if err != nil || dupErr != nil {
+	c.fd = duplicate(c.polled)
+	if c.fd < 0 {
 		return false
 	}
 	c.polled.Close() // the only way out of the poller

@@ -4,16 +4,14 @@ import (
 	"syscall"
 	"unsafe"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/firemq/firemq/internal/procs"
 )
 
 // tryWrite returns the number of bytes that a non-blocking socket has taken, which is 0 after an error.
-func tryWrite(fd uintptr, p []byte) int { return transfer(unix.SYS_WRITE, fd, p) }
+func tryWrite(fd uintptr, p []byte) int { return transfer(syscall.SYS_WRITE, fd, p) }
 
 // tryRead is tryWrite for input. It also returns 0 at the end of the stream.
-func tryRead(fd uintptr, p []byte) int { return transfer(unix.SYS_READ, fd, p) }
+func tryRead(fd uintptr, p []byte) int { return transfer(syscall.SYS_READ, fd, p) }
 
 // transfer bypasses the scheduler, because the call never waits.
 func transfer(trap, fd uintptr, p []byte) int {
@@ -26,12 +24,31 @@ func transfer(trap, fd uintptr, p []byte) int {
 
 // awaitInput sleeps for up to procs.MaxNap. It reports false unless the socket is readable and has no error.
 func awaitInput(fd int) bool {
-	fds := [1]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
-	limit := unix.NsecToTimespec(int64(procs.MaxNap))
+	const pollIn = 1
+	request := struct {
+		fd            int32
+		wanted, found int16
+	}{fd: int32(fd), wanted: pollIn}
+	limit := syscall.NsecToTimespec(int64(procs.MaxNap)) // the call leaves the remaining time here
 	for {
-		_, err := unix.Ppoll(fds[:], &limit, nil) // it leaves the remaining time in limit
-		if err != unix.EINTR {
-			return fds[0].Revents == unix.POLLIN
+		_, _, errno := syscall.Syscall6(syscall.SYS_PPOLL, uintptr(unsafe.Pointer(&request)), 1, uintptr(unsafe.Pointer(&limit)), 0, 0, 0)
+		if errno != syscall.EINTR {
+			return request.found == pollIn
 		}
 	}
+}
+
+// duplicate returns a second descriptor of a socket, or -1.
+func duplicate(socket syscall.Conn) int {
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return -1
+	}
+	second := -1
+	raw.Control(func(fd uintptr) { // fails only if the socket is closed
+		if n, _, errno := syscall.RawSyscall(syscall.SYS_FCNTL, fd, syscall.F_DUPFD_CLOEXEC, 0); errno == 0 {
+			second = int(n)
+		}
+	})
+	return second
 }
