@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"log/slog"
 	"net"
@@ -100,9 +101,19 @@ func (c liveCluster) settle(t *testing.T) (liveTerm, *liveNode) {
 		x, _ := follower.currentView().membership.byName(follower.cfg.Name)
 		return x.Voter && follower.currentView().leader != ""
 	})
+	for _, n := range c.nodes {
+		must.Eventually(t, "all links are up", func() bool { return len(n.reports()) == len(c.nodes) })
+	}
 	for range 100 {
 		noError(t, term.commit())
 	}
+	var last uint64
+	term.leader.call(t.Context(), func(c *core) { last = c.lastIndex() })
+	must.Eventually(t, "the follower has all entries", func() bool {
+		var has uint64
+		follower.call(t.Context(), func(c *core) { has = c.lastIndex() })
+		return has >= last
+	})
 	return term, follower
 }
 
@@ -116,9 +127,18 @@ func (term liveTerm) commit() error {
 	return err
 }
 
-// expectReading fails unless n reads all its links while its fsync hangs.
+// expectReading fails unless n reads all its links while its fsync hangs. A replaced connection has
+// a new reader, and does not count.
 func (c liveCluster) expectReading(t *testing.T, n *liveNode) {
 	must.Receive(t, n.hanging)
+	var connections []context.Context
+	for _, peer := range c.nodes {
+		peer.mu.Lock()
+		if l := peer.links[n.cfg.Name]; l != nil {
+			connections = append(connections, l.up)
+		}
+		peer.mu.Unlock()
+	}
 	queued := len(n.inbox)
 	must.Eventually(t, "Raft messages are queued", func() bool { return len(n.inbox) > queued })
 	since := n.uptime.Load()
@@ -126,6 +146,11 @@ func (c liveCluster) expectReading(t *testing.T, n *liveNode) {
 		must.Eventually(t, "reports are answered", func() bool {
 			return peer.reports()[n.cfg.Name].Resources.UptimeMillis > since
 		})
+	}
+	for _, up := range connections {
+		if up == nil || up.Err() != nil {
+			t.Fatal("a link has failed during the fsync")
+		}
 	}
 }
 
@@ -138,6 +163,9 @@ func TestFollowerReadsAppendsWhileItsDiskHangs(t *testing.T) {
 	queued := len(follower.appends)
 	noError(t, term.commit())
 	must.Eventually(t, "the append is queued", func() bool { return len(follower.appends) > queued })
+	if failures := term.leader.appendFailures()[follower.cfg.Name]; failures > 0 {
+		t.Errorf("%d connections for log entries have failed", failures)
+	}
 }
 
 // A vote needs an fsync too, and its request arrives on the link itself.
@@ -145,9 +173,6 @@ func TestVoterReadsItsLinksWhileItsDiskHangs(t *testing.T) {
 	c := startLiveCluster(t)
 	term, voter := c.settle(t)
 	leader := term.leader
-	var last uint64
-	leader.call(t.Context(), func(c *core) { last = c.lastIndex() })
-	must.Eventually(t, "the voter has all entries", func() bool { return voter.currentView().log.Last >= last })
 	voter.hangs.Store(true)
 	request := &pb.Message{Type: pb.MsgVote.Enum(), To: new(voter.report().ID), Context: []byte("CampaignTransfer")}
 	leader.call(t.Context(), func(c *core) {
