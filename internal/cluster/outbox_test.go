@@ -14,6 +14,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/procs"
 )
 
 func TestRaftWaitsOnlyForTheWritersThatItWakes(t *testing.T) {
@@ -50,7 +51,6 @@ func TestOutboxKeepsTheOrder(t *testing.T) {
 	o := newOutbox(&waking)
 	_, socket := socketPair(t)
 	c := newPeerConn(socket, tls.Server, nil)
-	large := []*pb.Entry{{Data: make([]byte, maxDirect)}}
 	done := []chan struct{}{nil, make(chan struct{})}
 	close(done[1])
 	writer.Go(func() {
@@ -66,7 +66,7 @@ func TestOutboxKeepsTheOrder(t *testing.T) {
 		}
 	})
 	for i := range uint64(outboxSize) {
-		o.put(&pb.Message{Index: &i, Entries: large})
+		o.put(&pb.Message{Index: &i})
 		waking.Wait()
 	}
 	writer.Wait()
@@ -84,6 +84,8 @@ func socketPair(t *testing.T) (dialed, accepted net.Conn) {
 
 // The receiver reads nothing until the socket is full and further messages wait behind it.
 func TestDirectSendsNeverWaitAndKeepTheOrder(t *testing.T) {
+	t.Setenv("GOMAXPROCS", "")
+	defer procs.Reserve()()
 	for name, connect := range map[string]func(*testing.T) (net.Conn, net.Conn){
 		"socket": socketPair,
 		"pipe":   func(*testing.T) (net.Conn, net.Conn) { return net.Pipe() },

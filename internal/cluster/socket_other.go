@@ -4,10 +4,10 @@ package cluster
 
 import "net"
 
-// tryWrite leaves all bytes to the connection's writer on this platform.
+// This platform has no spare Ps, so all input and output goes through the poller.
+
 func tryWrite(uintptr, []byte) int { return 0 }
 
-// withNaps changes nothing on this platform, which has no spare Ps.
 func withNaps(socket net.Conn) net.Conn { return socket }
 
 func allowNaps(net.Conn) {}
