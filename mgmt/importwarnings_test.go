@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/queuekey"
 	"github.com/firemq/firemq/mgmt/api"
 )
@@ -69,4 +70,12 @@ func TestOnlyKnownUserLimitsAreStored(t *testing.T) {
 	}
 	c.responds("GET /user-limits/app", nil, 200, `"value":{"max-channels":2}`)
 	c.responds("PUT /users/app", user, 400, "max-connections, max-channels")
+
+	users := c.s.Broker().Users()
+	found, _ := users.User("app")
+	stored := *found
+	stored.Limits = map[string]int{"max_connections": 1} // as an earlier release has imported it
+	must.Get(users.PutUser(stored))(t)
+	c.want(204, "PUT", "/users/app", user)
+	c.responds("GET /user-limits/app", nil, 200, `"value":{"max-channels":2}`)
 }

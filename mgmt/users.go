@@ -3,7 +3,9 @@ package mgmt
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"strconv"
+	"strings"
 
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/definitions"
@@ -106,13 +108,20 @@ func putUser(r *request, input input[ops.UserChange]) error {
 			grants = append(grants, g)
 		}
 	}
+	store := r.s.opt.Broker.Users()
+	old, exists := store.User(name)
+	for _, limit := range quota.User.RemoveUnknown(u.Limits) {
+		// An earlier release may have stored it, and tools send a user back as they have read it.
+		if _, stored := old.Limits[limit]; !stored {
+			return badRequest(fmt.Sprintf("unknown limit %.100q; use one of %s", limit, strings.Join(quota.User.Names(), ", ")))
+		}
+	}
 	if e := r.s.opt.Broker.Usage().Prepare(quota.User, u.Limits); e != nil {
 		return refusal(e)
 	}
-	store := r.s.opt.Broker.Users()
-	if old, ok := store.User(name); ok && in.Limits.Value == nil {
+	if exists && in.Limits.Value == nil {
 		u.Limits = old.Limits
-	} else if ok {
+	} else if exists {
 		u.Limits = quota.User.Replace(old.Limits, u.Limits)
 	}
 	created, err := store.PutUser(u)

@@ -253,7 +253,6 @@ func (m *importer) readUsers(doc jsonobject.Object) {
 		if !ok {
 			return
 		}
-		m.skipUnknownLimits(name, b)
 		u, err := ParseUser(name, b)
 		if err == nil {
 			err = m.b.CheckUser(&u)
@@ -262,6 +261,7 @@ func (m *importer) readUsers(doc jsonobject.Object) {
 			m.fault("user '%s': %s", name, err)
 			return
 		}
+		m.skipUnknownLimits(&u)
 		if password, ok := b["password"].(string); ok && m.b.CheckPassword(password) != nil {
 			m.fault("user '%s': %s", name, m.b.CheckPassword(password).Text)
 		}

@@ -7,24 +7,14 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
-	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/internal/quota"
 	"github.com/firemq/firemq/route"
 )
 
-// unknownUserLimits returns the names that no user can have, except those that quota.Kind.Check explains.
-func unknownUserLimits(limits map[string]any) []string {
-	known := func(name string) bool { return quota.User.Has(name) || quota.IsExtension(name) }
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(limits)), known)
-}
-
-// skipUnknownLimits removes from a user what ParseUser would refuse. Earlier releases imported such
-// limits, so an error would stop a start.
-func (m *importer) skipUnknownLimits(user string, b jsonobject.Object) {
-	limits, _ := b["limits"].(map[string]any)
-	for _, name := range unknownUserLimits(limits) {
-		m.warn("the unknown limit %.100q of user '%s' was skipped; use one of %s", name, user, strings.Join(quota.User.Names(), ", "))
-		delete(limits, name)
+// skipUnknownLimits only warns, because earlier releases imported such limits and an error would stop a start.
+func (m *importer) skipUnknownLimits(u *auth.User) {
+	for _, name := range quota.User.RemoveUnknown(u.Limits) {
+		m.warn("the unknown limit %.100q of user '%s' was skipped; use one of %s", name, u.Name, strings.Join(quota.User.Names(), ", "))
 	}
 }
 

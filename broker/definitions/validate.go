@@ -79,9 +79,6 @@ func ParseUser(name string, b jsonobject.Object) (auth.User, error) {
 		}
 	}
 	if limits, ok := b["limits"].(map[string]any); ok {
-		if unknown := unknownUserLimits(limits); len(unknown) > 0 {
-			return u, jsonobject.Invalidf("unknown limit %.100q; use one of %s", unknown[0], strings.Join(quota.User.Names(), ", "))
-		}
 		for k := range limits {
 			n, err := jsonobject.Object(limits).Int(k, -1)
 			if err != nil {

@@ -55,6 +55,15 @@ func (k Kind) Has(name string) bool {
 	return slices.Contains(k.Names(), name) || k == VHost && strings.HasPrefix(name, PrefixBytes)
 }
 
+// RemoveUnknown deletes the limits that an owner cannot have, and returns their sorted names.
+func (k Kind) RemoveUnknown(limits map[string]int) []string {
+	unknown := slices.DeleteFunc(slices.Sorted(maps.Keys(limits)), k.Has)
+	for _, name := range unknown {
+		delete(limits, name)
+	}
+	return unknown
+}
+
 // CountsBytes reports whether a limit's value is a size, or a size per second.
 func CountsBytes(name string) bool {
 	return name == MaxBytes || name == MaxByteRate || strings.HasPrefix(name, PrefixBytes)
