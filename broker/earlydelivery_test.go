@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/firemq/firemq/broker/message"
@@ -422,7 +423,13 @@ func TestBacklogOfAnEarlyQueueLeavesMemory(t *testing.T) {
 	w.ok(w.ch.Qos(1, false))
 	w.consume(ConsumeArgs{Queue: "q"})
 	w.end()
+	n.classic("other")
 	n.stopDisk()
+	writing := make(chan struct{})
+	n.onChange.Store(new(sync.OnceFunc(func() { close(writing) })))
+	n.publish("", "other", "a") // its commit precedes that of the backlog
+	n.end()
+	must.Receive(t, writing)
 	for range 100 {
 		n.publish("", "q", "a")
 	}

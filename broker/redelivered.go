@@ -45,6 +45,7 @@ func (q *Queue) gateOnMark(t *turn, committed store.Position) {
 	}
 	waiting := q.mark.Pending(committed)
 	if waiting {
+		q.b.store.NoteWait(q.mark.Position())
 		q.await(committed)
 	}
 	q.sm.Pause(waiting || q.mustWait())

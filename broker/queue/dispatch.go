@@ -60,16 +60,16 @@ func (q *Queue) Appended() {
 }
 
 // Waiting reports whether the next message or a delayed one waits only for the journal. The owner then
-// calls Dispatch again after the next commit.
+// calls Dispatch again after the next commit. An Early message counts too, because it cannot be paged out yet.
 func (q *Queue) Waiting(committed uint64) bool {
 	if q.delays != nil && q.delays.hasFresh() {
 		return true
 	}
 	if gs := q.ready.groups; gs != nil {
 		e := gs.head()
-		return gs.uncommitted.first() != nil || e != nil && q.withholds(e, committed)
+		return gs.uncommitted.first() != nil || e != nil && waits(e, committed)
 	}
-	return q.ready.n > 0 && q.withholds(q.head(), committed)
+	return q.ready.n > 0 && waits(q.head(), committed)
 }
 
 // dispatchBytes ends a Dispatch once it has delivered this many body bytes. Receivers see their

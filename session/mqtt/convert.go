@@ -53,6 +53,7 @@ func (h *Hub) newPublish(ch *broker.Channel, p *wire.Publish, origin string) (ou
 	key, blind := h.mapping.messageKeys(buffer[:], p.Topic)
 	out.Msg = message.NewBlind(attributes, h.exchange, key, blind, encoded, len(p.Payload))
 	copy(out.Msg.Body(), p.Payload)
+	out.NeverEarly = p.QoS == 2 // a will is in no transaction
 	if len(p.Topic) > message.MaxName {
 		out.Keys, out.OnlyKeys = [][]byte{h.mapping.appendKey(nil, p.Topic)}, true
 	}

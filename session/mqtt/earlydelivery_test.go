@@ -1,6 +1,7 @@
 package mqtt
 
 import (
+	"io"
 	"testing"
 
 	"github.com/firemq/firemq/broker"
@@ -31,6 +32,16 @@ func TestQoS2IsNeverDeliveredEarly(t *testing.T) {
 			publisher.send(encode(wire.TypePublish|qos<<1, text("t"), []byte{0, 1}, []byte("x")))
 		}
 	}
+	asWill := func(qos byte) func(*fixture, *peer) {
+		return func(f *fixture, _ *peer) {
+			const cleanWithWill = 2 | 4
+			p := f.dial()
+			p.send(encode(wire.TypeConnect, text("MQTT"), []byte{4, cleanWithWill | qos<<3, 0, 0}, text("lost"), text("t"), text("x")))
+			f.settle(nil)
+			f.peers = f.peers[:len(f.peers)-1]
+			p.session.OnClose(io.EOF)
+		}
+	}
 	overAMQP := func(qos uint64) func(*fixture, *peer) {
 		return func(f *fixture, _ *peer) { f.publishOverAMQP(qos) }
 	}
@@ -50,6 +61,8 @@ func TestQoS2IsNeverDeliveredEarly(t *testing.T) {
 		}{
 			{"QoS 1", overMQTT(1), 2, true},
 			{"published with QoS 2", overMQTT(2), 1, false},
+			{"will with QoS 1", asWill(1), 1, true},
+			{"will with QoS 2", asWill(2), 1, false},
 			{"AMQP delivered with QoS 1", overAMQP(2), 1, true},
 			{"AMQP delivered with QoS 2", overAMQP(2), 2, false},
 		} {
