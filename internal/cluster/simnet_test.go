@@ -174,7 +174,8 @@ func (s *simulation) transfer(m *pb.Message, to *simNode, ok bool) bool {
 			s.events["discard"]++
 		}
 		ok = err == nil
-		if err != nil && to.fuse == 1 || errors.Is(err, replica.ErrDamaged) && from != s.injured && from.intact() {
+		stops := err != nil && to.fuse == 1 || errors.Is(err, replica.ErrSync) // as in Node.fetchSnapshot
+		if stops || errors.Is(err, replica.ErrDamaged) && from != s.injured && from.intact() {
 			s.survives(to, err)
 		}
 	}
