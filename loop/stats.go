@@ -47,6 +47,14 @@ func (s *Server) Stats() Stats {
 	return st
 }
 
+// Busy returns the sum of LoopStats.Busy over the event loops. Unlike Stats, it visits no connection.
+func (s *Server) Busy() (total time.Duration) {
+	for i := range s.loops {
+		total += s.loops[i].stats().Busy
+	}
+	return total
+}
+
 // octets add up connections.
 type octets struct{ received, sent, writes uint64 }
 

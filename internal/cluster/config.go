@@ -46,6 +46,8 @@ type Config struct {
 	Resources func() status.Resources
 	// Clients, if not nil, returns the number of connections that this node serves or forwards.
 	Clients func() int
+	// ClientTime, if not nil, returns the time that event loops have spent on clients. It must not block.
+	ClientTime func() time.Duration
 	// FreeSpace returns the bytes available on the file system of Dir.
 	FreeSpace func() int64
 	// FindIntact knows the records of the replicated files.
