@@ -5,6 +5,7 @@ package loop
 import (
 	"encoding/binary"
 	"reflect"
+	"runtime"
 	"sync/atomic"
 	"time"
 	"unsafe"
@@ -26,7 +27,7 @@ const (
 //
 // When gnet finds no event, it calls runtime.Gosched before it sleeps. With an idle P that wakes a
 // second thread, which doubles the context switches of a synchronous client. After idler.wait, gnet
-// always finds an event. Without spare Ps the yield is cheap, and other goroutines need it.
+// always finds an event. A process that never has spare Ps needs no idler, because its yield is cheap.
 //
 // Sockets are level-triggered, so gnet gets the events that the idler has seen. Only the event for
 // gnet's queued tasks is edge-triggered, and is reported once.
@@ -69,7 +70,13 @@ func (i *idler) wait(now time.Duration) {
 	}
 	// After an error, such as EINTR, gnet waits itself.
 	const noTimeout = ^uintptr(0)
-	i.ready = i.sleeper.Sleep(unix.SYS_EPOLL_PWAIT, uintptr(i.epoll), uintptr(unsafe.Pointer(&i.events[0])), maxReady, noTimeout)
+	i.ready = 0
+	if !procs.Reserved() {
+		i.ready = i.pollAroundYield()
+	}
+	if i.ready == 0 {
+		i.ready = i.sleeper.Sleep(unix.SYS_EPOLL_PWAIT, uintptr(i.epoll), uintptr(unsafe.Pointer(&i.events[0])), maxReady, noTimeout)
+	}
 	procs.YieldToBurst()
 	if i.ready == maxReady {
 		i.ready = overloadedCallbacks
@@ -81,4 +88,19 @@ func (i *idler) wait(now time.Duration) {
 		binary.NativeEndian.PutUint64(one[:], 1)
 		_, _ = rawIO(unix.SYS_WRITE, i.taskSignal, one[:])
 	}
+}
+
+// pollAroundYield returns the number of events that need no sleep. It is for a process that has given
+// up its spare Ps, where a sleep starts another thread. Goroutines that wait for the P run on this one first.
+func (i *idler) pollAroundYield() int {
+	if n := i.poll(); n != 0 {
+		return n
+	}
+	runtime.Gosched()
+	return i.poll()
+}
+
+func (i *idler) poll() int {
+	n, _, _ := unix.RawSyscall6(unix.SYS_EPOLL_PWAIT, uintptr(i.epoll), uintptr(unsafe.Pointer(&i.events[0])), maxReady, 0, 0, 0)
+	return int(n)
 }

@@ -3,6 +3,7 @@
 package loop
 
 import (
+	"runtime"
 	"testing"
 	"time"
 
@@ -47,6 +48,20 @@ func TestIdlerPollsOncePerBatch(t *testing.T) {
 	}
 	if polls != 3 {
 		t.Errorf("%d polls for 3 batches", polls)
+	}
+}
+
+// gnet's own sleep would keep the only P from the goroutine that waits for the timer.
+func TestIdlerSleepsWithoutSpareProcs(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	i := newTestIdler(t)
+	timer := time.AfterFunc(time.Millisecond, func() { watchEventfd(t, i) })
+	defer timer.Stop()
+	for i.ready <= 0 { // a signal can interrupt the sleep
+		i.wait(0)
+		if i.ready == 0 {
+			t.Fatal("the idler has left the sleep to gnet")
+		}
 	}
 }
 

@@ -13,12 +13,13 @@ import (
 type Sleeper struct{ sparse int }
 
 // Sleep makes a system call and returns its result, which is negative after an error. Without spare Ps
-// it fails at once, because other goroutines need the P.
+// it gives up its P at once. The runtime would take that only during a long call, so frequent short
+// ones would leave the sockets of other goroutines unpolled for 10 ms at a time.
 //
 //go:uintptrescapes
 func (s *Sleeper) Sleep(trap, a, b, c, d uintptr) int {
 	if !Reserved() {
-		return -1
+		return int(sleepWithoutP(trap, a, b, c, d))
 	}
 	began := Now()
 	var result uintptr
