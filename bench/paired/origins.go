@@ -53,7 +53,16 @@ func (o origins) describe(names []string, title func(name string) string) string
 	}
 	var text strings.Builder
 	for _, run := range runs {
-		fmt.Fprintf(&text, "- %s: %s\n", strings.Join(titles[run], " and "), run)
+		fmt.Fprintf(&text, "- %s: %s\n", enumerate(titles[run]), run)
 	}
 	return text.String()
+}
+
+// enumerate joins names as "a, b and c".
+func enumerate(names []string) string {
+	last := len(names) - 1
+	if last == 0 {
+		return names[0]
+	}
+	return strings.Join(names[:last], ", ") + " and " + names[last]
 }
