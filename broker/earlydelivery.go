@@ -98,17 +98,18 @@ func (t *turn) dispatchEarly() {
 	t.early.marks = false
 }
 
-// sendEarly must follow the setting of earlyRun.endsTurn. No lock is held.
-func (t *turn) sendEarly() {
-	t.early.endsTurn = false
-	if !t.early.wakeup.Owed() {
-		return
-	}
-	if len(t.dirty) <= maxEarlyWrites {
+// flushEarly writes the deliveries for which the journal's writer still sleeps. No lock is held.
+func (t *turn) flushEarly() {
+	if t.early.wakeup.Owed() && len(t.dirty) <= maxEarlyWrites {
 		t.flush()
 	}
-	t.early.wakeup.Send()
-	t.early.wakeup = store.Wakeup{}
+}
+
+// startCommit must follow the setting of endsTurn.
+func (r *earlyRun) startCommit() {
+	r.endsTurn = false
+	r.wakeup.Send()
+	r.wakeup = store.Wakeup{}
 }
 
 // allEarly reports whether each entry is delivered before its commit. q.mu must be held.
