@@ -161,8 +161,8 @@ var policyColumns = []column{{"NAME", "name", always}, {"PATTERN", "pattern", al
 
 var lists = map[string]listing{
 	"queues": {ops.ListQueues.At, ops.ListVHostQueues.At, []column{{"NAME", "name", always}, {"TYPE", "type", always}, {"DURABLE", "durable", always}, {"READY", "messages_ready", always},
-		{"UNACKED", "messages_unacknowledged", always}, {"DELAYED", "messages_delayed", always}, retryingColumn, retainedColumn, {"CONSUMERS", "consumers", always}, pausedColumn, earlyColumn,
-		{"POLICY", "policy", always}, {"ARGUMENTS", "arguments", always}, sizeColumn, storedColumn}},
+		{"UNACKED", "messages_unacknowledged", always}, {"DELAYED", "messages_delayed", always}, retryingColumn, retainedColumn, {"CONSUMERS", "consumers", always}, pausedColumn,
+		{"POLICY", "policy", always}, {"ARGUMENTS", "arguments", always}, sizeColumn, storedColumn, earlyColumn}},
 	"streams":           {filtered(&ops.ListQueues, onlyStreams), filtered(&ops.ListVHostQueues, onlyStreams), streamColumns},
 	"stream-consumers":  {filtered(&ops.ListConsumers, ofStreams), filtered(&ops.ListVHostConsumers, ofStreams), streamConsumerColumns},
 	"stream-publishers": {ops.ListStreamPublishers.At, ops.ListVHostStreamPublishers.At, streamPublisherColumns},
