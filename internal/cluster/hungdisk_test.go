@@ -40,7 +40,6 @@ type liveCluster struct {
 }
 
 func startLiveCluster(t *testing.T) liveCluster {
-	tier.System(t)
 	t.Setenv("GOMAXPROCS", "")
 	t.Cleanup(procs.ReserveMore(12))
 	c := liveCluster{terms: make(chan liveTerm, 16)}
@@ -155,6 +154,7 @@ func (c liveCluster) expectReading(t *testing.T, n *liveNode) {
 }
 
 func TestFollowerReadsAppendsWhileItsDiskHangs(t *testing.T) {
+	tier.System(t)
 	c := startLiveCluster(t)
 	term, follower := c.settle(t)
 	follower.hangs.Store(true)
@@ -170,6 +170,7 @@ func TestFollowerReadsAppendsWhileItsDiskHangs(t *testing.T) {
 
 // A vote needs an fsync too, and its request arrives on the link itself.
 func TestVoterReadsItsLinksWhileItsDiskHangs(t *testing.T) {
+	tier.System(t)
 	c := startLiveCluster(t)
 	term, voter := c.settle(t)
 	leader := term.leader
@@ -189,6 +190,7 @@ func TestVoterReadsItsLinksWhileItsDiskHangs(t *testing.T) {
 }
 
 func TestLeaderReleasesItsProposerWhileItsDiskHangs(t *testing.T) {
+	tier.System(t)
 	c := startLiveCluster(t)
 	term, _ := c.settle(t)
 	term.leader.hangs.Store(true)
