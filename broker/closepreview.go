@@ -18,31 +18,66 @@ type departure struct {
 	consumers int
 	owned     bool     // the queue is exclusive to one of them
 	dying     int      // deliveries that have expired, or are at the delivery limit
+	expired   int      // the part of dying that has expired
 	sizes     []uint32 // of the other deliveries, oldest first
 	largest   int      // body size
 	expiring  int      // the part of sizes with a TTL
+
+	users   []*Conn // the consumers' connections and the owner
+	holders []*Conn // the connections with a delivery that has not expired
 }
 
 type departureSet map[*Queue]*departure
 
-// AddClosing adds the effects of closing the connections. It returns the number of requeued messages
-// at which the broker's TransferGuard stops; allowDrops overrides its default, and may be nil. The
-// guard ignores temporary queues, because their clients have asked for that lifetime.
-func (r *Review) AddClosing(b *Broker, conns []ConnRef, allowDrops *bool) (guarded int) {
+// closeEffect is the effect of a departure on its queue.
+type closeEffect struct {
+	Effect
+	*departure
+}
+
+// avoidable omits the expired deliveries from n removed messages. They leave whenever their consumer
+// does, so keeping the connection cannot save them.
+func (e *closeEffect) avoidable(n int) int { return max(n-e.expired, 0) }
+
+// guarded returns the number of messages at which a guard stops. A guard ignores temporary queues,
+// because their clients have asked for that lifetime.
+func (e *closeEffect) guarded(rule TransferGuard) int {
+	switch {
+	case e.Deleted:
+		return 0
+	case rule == GuardLimits:
+		return e.avoidable(e.Lost.Total() + e.DeadLettered)
+	}
+	return e.avoidable(e.Lost.Total())
+}
+
+func departuresOf(conns []ConnRef) departureSet {
 	all := departureSet{}
 	for _, c := range conns {
 		all.add(c.c)
 	}
+	return all
+}
+
+// guardsClosing reports whether a close has the guard. allowDrops is the caller's choice, or nil.
+func (b *Broker) guardsClosing(allowDrops *bool) bool {
+	if allowDrops != nil {
+		return !*allowDrops
+	}
+	return b.opt.Rules.GuardClosing && b.guardsClients()
+}
+
+// AddClosing adds the effects of closing the connections. It returns the number of requeued messages
+// at which the broker's TransferGuard stops. The guard applies if allowDrops is false, or if that is
+// nil and the broker has Rules.GuardClosing.
+func (r *Review) AddClosing(b *Broker, conns []ConnRef, allowDrops *bool) (guarded int) {
 	deleted := map[string][]string{} // by vhost
-	for _, e := range all.effects(b) {
-		r.Add(e)
-		switch {
-		case e.Deleted:
+	for _, e := range departuresOf(conns).effects(b) {
+		r.Add(e.Effect)
+		r.Expired += min(e.expired, e.Lost.Total())
+		guarded += e.guarded(b.opt.TransferGuard)
+		if e.Deleted {
 			deleted[e.VHost] = append(deleted[e.VHost], e.Name)
-		case b.opt.TransferGuard == GuardLimits:
-			guarded += e.Lost.Total() + e.DeadLettered
-		default:
-			guarded += e.Lost.Total()
 		}
 	}
 	for _, vhost := range slices.Sorted(maps.Keys(deleted)) {
@@ -50,10 +85,52 @@ func (r *Review) AddClosing(b *Broker, conns []ConnRef, allowDrops *bool) (guard
 	}
 	effects, _ := r.Effects()
 	b.trash.predictUndo(r, effects) // while the temporary queues exist
-	if *cmp.Or(allowDrops, new(!b.guardsClients())) {
+	if !b.guardsClosing(allowDrops) {
 		return 0
 	}
 	return guarded
+}
+
+// Closable returns the connections that have no part in the refusal of a close that the review has
+// judged. Closing them together passes the guard and MaxLost.
+func (r *Review) Closable(b *Broker, conns []ConnRef, allowDrops *bool) []ConnRef {
+	guards := b.guardsClosing(allowDrops)
+	refused := func(e *closeEffect) bool {
+		return guards && e.guarded(b.opt.TransferGuard) > 0 || r.MaxLost != nil && e.avoidable(e.Lost.Total()) > 0
+	}
+	conns = b.withoutCauses(conns, refused)
+	rest := Review{MaxLost: r.MaxLost}
+	rest.AddClosing(b, conns, allowDrops)
+	if rest.Exceeded() { // deleting an empty queue strands the messages that are on their way to it
+		conns = b.withoutCauses(conns, func(e *closeEffect) bool { return e.Deleted || refused(e) })
+	}
+	return conns
+}
+
+// withoutCauses omits the connections that cause a refused effect.
+func (b *Broker) withoutCauses(conns []ConnRef, refused func(*closeEffect) bool) []ConnRef {
+	conns = slices.Clone(conns)
+	// A connection that stays can keep an auto-delete queue alive, where the deliveries of the others
+	// then overflow. The search therefore repeats, with fewer connections each time.
+	for {
+		staying := map[*Conn]bool{}
+		for _, e := range departuresOf(conns).effects(b) {
+			if !refused(&e) {
+				continue
+			}
+			causes := e.holders
+			if e.Deleted {
+				causes = e.users
+			}
+			for _, c := range causes {
+				staying[c] = true
+			}
+		}
+		if len(staying) == 0 {
+			return conns
+		}
+		conns = slices.DeleteFunc(conns, func(c ConnRef) bool { return staying[c.c] })
+	}
 }
 
 // AddRevocations adds the risks of a change of permissions. mayCancel judges a consumer; ownBindings
@@ -104,10 +181,14 @@ func (all departureSet) of(q *Queue) *departure {
 func (all departureSet) add(c *Conn) {
 	c.mu.Lock()
 	for k := range c.consumers {
-		all.of(k.q).consumers++
+		d := all.of(k.q)
+		d.consumers++
+		d.users = append(d.users, c)
 	}
 	for q := range c.exclusive {
-		all.of(q).owned = true
+		d := all.of(q)
+		d.owned = true
+		d.users = append(d.users, c)
 	}
 	channels := slices.Clone(c.channels)
 	c.mu.Unlock()
@@ -130,18 +211,26 @@ func (ch *Channel) addDeliveriesTo(all departureSet) {
 			s := ch.unacked.At(i)
 			tag = s.Tag + 1
 			if s.Queue != nil && s.Queue.role == roleQueue {
-				all.of(s.Queue).requeue(s.Queue, &s.Entry, now)
+				all.of(s.Queue).requeue(ch.conn, s.Queue, &s.Entry, now)
 			}
 		}
 		ch.peer.Unlock()
 	}
 }
 
-func (d *departure) requeue(q *Queue, e *queue.Entry, now int64) {
+func (d *departure) requeue(holder *Conn, q *Queue, e *queue.Entry, now int64) {
 	cfg := &q.settings.Load().Config
 	d.largest = max(d.largest, int(e.Size))
 	expires := e.Expiry != 0 && !q.b.ExpiryDisabled()
-	if expires && e.Expiry <= now || cfg.DeliveryLimit != queue.None && int64(e.Deliveries) >= cfg.DeliveryLimit {
+	if expires && e.Expiry <= now {
+		d.dying++
+		d.expired++
+		return
+	}
+	if len(d.holders) == 0 || d.holders[len(d.holders)-1] != holder {
+		d.holders = append(d.holders, holder)
+	}
+	if cfg.DeliveryLimit != queue.None && int64(e.Deliveries) >= cfg.DeliveryLimit {
 		d.dying++
 		return
 	}
@@ -152,7 +241,7 @@ func (d *departure) requeue(q *Queue, e *queue.Entry, now int64) {
 }
 
 // effects omits the queues on which the close has no effect.
-func (all departureSet) effects(b *Broker) (effects []Effect) {
+func (all departureSet) effects(b *Broker) (effects []closeEffect) {
 	f := forecast.New(b.opt.Now()) // has the room that dead letters take
 	byName := func(p, q *Queue) int { return cmp.Or(cmp.Compare(p.vhost, q.vhost), cmp.Compare(p.name, q.name)) }
 	for _, q := range slices.SortedFunc(maps.Keys(all), byName) {
@@ -161,7 +250,7 @@ func (all departureSet) effects(b *Broker) (effects []Effect) {
 			q.addDeaths(f, &e, leaving, all[q].largest)
 		}
 		if e.Deleted || len(e.Notes) > 0 {
-			effects = append(effects, e)
+			effects = append(effects, closeEffect{e, all[q]})
 		}
 	}
 	return effects

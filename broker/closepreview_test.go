@@ -1,6 +1,9 @@
 package broker
 
 import (
+	"maps"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/firemq/firemq/frames/table"
@@ -29,6 +32,7 @@ func TestPreviewOfClosingAConnection(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			n := newTestNode(t)
 			n.guard = c.guard
+			n.rules.GuardClosing = true
 			n.restart()
 			n.classic("wide")
 			n.classic("narrow", limit)
@@ -54,5 +58,105 @@ func TestPreviewOfClosingAConnection(t *testing.T) {
 			hung.Close()
 			n.expectTotal(10 - c.lost)
 		})
+	}
+}
+
+// holder returns a client that holds the next message of each queue.
+func (n *testNode) holder(queues ...string) *client {
+	c := connect(n.t, n.b)
+	for _, queue := range queues {
+		n.put(queue, "m")
+		_, e := c.ch.Get(queue, false, func(*Delivery, int) {})
+		n.ok(e)
+		c.end()
+	}
+	return c
+}
+
+func TestClosingIsGuardedOnlyOnRequest(t *testing.T) {
+	n := newTestNode(t)
+	n.classic("q", number("x-max-length", 1))
+	conns := []ConnRef{{n.holder("q", "q").Conn}}
+	for _, c := range []struct {
+		allowDrops *bool
+		guarded    int
+	}{{nil, 0}, {new(true), 0}, {new(false), 1}} {
+		r := new(Review)
+		if got := r.AddClosing(n.b, conns, c.allowDrops); got != c.guarded || r.Lost != 1 {
+			t.Errorf("got %d guarded and %d lost, want %d and 1", got, r.Lost, c.guarded)
+		}
+	}
+}
+
+func TestExpiredDeliveriesNeverRefuseAClose(t *testing.T) {
+	ttl := number("x-message-ttl", 500)
+	for _, guard := range []TransferGuard{GuardLosses, GuardLimits} {
+		for name, c := range map[string]struct {
+			args table.Table
+			lost int
+		}{
+			"no target":   {table.Table{ttl}, 2},
+			"target":      {deadLetterTo("wide", ttl), 0},
+			"full target": {deadLetterTo("narrow", ttl), 1},
+		} {
+			n := newTestNode(t)
+			n.guard = guard
+			n.restart()
+			n.classic("wide")
+			n.classic("narrow", number("x-max-length", 1))
+			n.classic("q", c.args...)
+			conns := []ConnRef{{n.holder("q", "q").Conn}}
+			n.elapse(1000)
+
+			r := &Review{MaxLost: new(0)}
+			guarded := r.AddClosing(n.b, conns, new(false))
+			if guarded != 0 || r.Exceeded() || r.Lost != c.lost {
+				t.Errorf("%s, guard %d: got %d guarded and %+v, want only %d reported", name, guard, guarded, r, c.lost)
+			}
+		}
+	}
+}
+
+func TestClosableOmitsOnlyTheCausesOfALoss(t *testing.T) {
+	n := newTestNode(t)
+	n.classic("full", number("x-max-length", 1))
+	n.classic("wide")
+	n.classic("brief", number("x-message-ttl", 500))
+	n.declare(QueueDeclare{Name: "shared", AutoDelete: true, Args: table.Table{number("x-max-length", 1)}})
+	clients := map[string]*client{
+		"idle": n.holder(), "roomy": n.holder("wide"), "expired": n.holder("brief"), "replies": n.holder(),
+		"owner": n.holder(), "stuck": n.holder("full", "full"), "partner": n.holder("shared", "shared"),
+	}
+	clients["replies"].declare(QueueDeclare{Name: "empty", Exclusive: true})
+	clients["owner"].declare(QueueDeclare{Name: "own", Exclusive: true})
+	n.put("own", "m")
+	// The queue would be deleted with both consumers. It overflows if only the partner leaves.
+	for _, name := range []string{"stuck", "partner"} {
+		clients[name].consume(ConsumeArgs{Queue: "shared"})
+		clients[name].end()
+	}
+	n.elapse(1000)
+	var conns []ConnRef
+	for _, c := range clients {
+		conns = append(conns, ConnRef{c.Conn})
+	}
+	for _, c := range []struct {
+		review     Review
+		allowDrops bool
+		want       string
+	}{
+		{Review{}, false, "expired idle owner replies roomy"},
+		{Review{MaxLost: new(0)}, true, "expired idle replies roomy"},
+	} {
+		closable := c.review.Closable(n.b, conns, &c.allowDrops)
+		var names []string
+		for _, name := range slices.Sorted(maps.Keys(clients)) {
+			if slices.Contains(closable, ConnRef{clients[name].Conn}) {
+				names = append(names, name)
+			}
+		}
+		if got := strings.Join(names, " "); got != c.want {
+			t.Errorf("got %q, want %q", got, c.want)
+		}
 	}
 }

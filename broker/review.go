@@ -21,6 +21,8 @@ type Review struct {
 	Approved, Stopped bool
 	// Predicted means that the loss happens after the action, and can differ from the report.
 	Predicted bool
+	// Expired is the part of Lost that has expired while a consumer held it. MaxLost omits it.
+	Expired int
 
 	update   *PolicyUpdate      // the action, if it changes policies
 	undo     TrashUndo          // see Trash.Undo
@@ -49,7 +51,7 @@ func (r *Review) Approve(effects ...Effect) *Error {
 	case r.Exceeded():
 		r.Stopped = true
 		return refuse(PreconditionFailed, "the action would lose %s, but the limit is %d; nothing was changed. Preview it again, or raise the limit",
-			inventory.Messages(r.Lost), *r.MaxLost)
+			inventory.Messages(r.Lost-r.Expired), *r.MaxLost)
 	case r.DryRun:
 		r.Stopped = true
 		return refuse(PreconditionFailed, "this is a preview; nothing was changed")
@@ -59,7 +61,9 @@ func (r *Review) Approve(effects ...Effect) *Error {
 }
 
 // Exceeded reports whether the action can lose more than MaxLost.
-func (r *Review) Exceeded() bool { return r.MaxLost != nil && (r.Uncounted || r.Lost > *r.MaxLost) }
+func (r *Review) Exceeded() bool {
+	return r.MaxLost != nil && (r.Uncounted || r.Lost-r.Expired > *r.MaxLost)
+}
 
 // canStop is false if an action need not compute effects that are expensive.
 func (r *Review) canStop() bool { return r != nil && (r.DryRun || r.MaxLost != nil) }

@@ -26,7 +26,7 @@ const (
 	GuardOff
 )
 
-// guardsClients reports whether closes and imports have the guard by default.
+// guardsClients reports whether imports have the guard by default. Closes also need Rules.GuardClosing.
 func (b *Broker) guardsClients() bool {
 	return b.opt.TransferGuard != GuardOff && !b.opt.GuardOnlyTransfers
 }

@@ -1,7 +1,6 @@
 package mgmt
 
 import (
-	"cmp"
 	"crypto/tls"
 	"fmt"
 	"net"
@@ -200,37 +199,6 @@ func getConnection(r *request) error {
 		}
 	}
 	return r.send(fasthttp.StatusOK, jsonview.Encode(nil, one, nil)) // columns are of lists, as in RabbitMQ
-}
-
-// closeConnections closes all of the connections or none.
-func (r *request) closeConnections(input input[ops.CloseReason], conns ...broker.ConnRef) error {
-	in, err := input.decode()
-	if err != nil {
-		return err
-	}
-	var allowDrops *bool
-	if in.AllowDrops.Present {
-		allow, err := strconv.ParseBool(in.AllowDrops.Text())
-		if err != nil {
-			return badRequest("allow-drops must be true or false")
-		}
-		allowDrops = &allow
-	} else if r.review.MaxLost != nil { // the client has said which loss it accepts
-		allowDrops = new(true)
-	}
-	guarded := r.review.AddClosing(r.s.opt.Broker, conns, allowDrops)
-	if guarded > 0 && !r.isPreview() {
-		reason := fmt.Sprintf("closing would drop %d of the requeued messages, so the client stays connected. "+
-			"Raise the limits of their queues, or add --allow-drops (?allow-drops=true)", guarded)
-		return failed(ops.WouldLoseMessages, fasthttp.StatusConflict, "conflict", reason).because(reason)
-	}
-	if e := r.review.Approve(); e != nil {
-		return refusal(e)
-	}
-	for _, c := range conns {
-		c.Close(&broker.Error{Kind: broker.ConnectionForced, Text: cmp.Or(in.Reason, "Closed via management plugin")})
-	}
-	return r.done(false)
 }
 
 func deleteConnection(r *request, input input[ops.CloseReason]) error {

@@ -83,6 +83,7 @@ func (r *request) showPreview() error {
 	p.Lost, p.AtRisk, p.Omitted = r.review.Lost, r.review.AtRisk, omitted
 	p.Undo, _ = r.reviewedUndo()
 	p.Uncounted = r.review.Uncounted
+	p.Expired = r.review.Expired
 	p.Effects = make([]api.Effect, len(effects))
 	for i, e := range effects {
 		p.Effects[i] = api.Effect{

@@ -283,7 +283,7 @@ var baseSettings = []Setting{
 	},
 	{
 		Flag: "transfer-guard", Section: "compat", Key: "transfer_guard", Default: "losses", Arg: "mode", kind: text,
-		Help: "when a move, copy, replay, import of messages or close of a connection stops: losses (before a message is lost), limits (at every limit of the destination) or off (allow drops by default)",
+		Help: "when a move, copy, replay, import of messages or guarded close of a connection stops: losses (before a message is lost), limits (at every limit of the destination) or off (allow drops by default)",
 		apply: field(func(c *Config) *broker.TransferGuard { return &c.Options.TransferGuard },
 			enumOf(map[string]broker.TransferGuard{"losses": broker.GuardLosses, "limits": broker.GuardLimits, "off": broker.GuardOff})),
 	},

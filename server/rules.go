@@ -44,6 +44,11 @@ var ruleSettings = []Setting{
 		Help:  "raise no user or permission events for imports and bulk deletions",
 		apply: field(func(c *Config) *bool { return &c.Options.Rules.NoBulkUserEvents }, parseBool),
 	},
+	{
+		Flag: "guard-closing", Section: "compat", Key: "guard_closing", Default: "false", kind: boolean,
+		Help:  "refuse to close a connection if a queue would drop its requeued messages, unless the request allows drops",
+		apply: field(func(c *Config) *bool { return &c.Options.Rules.GuardClosing }, parseBool),
+	},
 	countLimit("vhosts", "vhosts", func(c *Config) *int { return &c.Options.Rules.MaxVHosts }),
 	countLimit("queues", "queues in all vhosts", func(c *Config) *int { return &c.Options.Rules.MaxQueues }),
 	countLimit("exchanges", "exchanges in all vhosts", func(c *Config) *int { return &c.Options.Rules.MaxExchanges }),

@@ -60,8 +60,52 @@ func (s guardedBroker) expect(succeeds bool, text, line string, last ...string) 
 	}
 }
 
+var guardClosing = core.Rules{GuardClosing: true}
+
+func TestClosingReportsDropsByDefault(t *testing.T) {
+	for _, c := range []struct{ line, want string }{
+		{"ctl close-connection NAME", "2 messages lost"},
+		{"rabbitmqctl close_connection NAME why", "loses up to 2 messages"},
+		{"rabbitmqctl close_all_connections why", "loses up to 2 messages"},
+		{"rabbitmqctl close_all_user_connections guest why", "loses up to 2 messages"},
+		{"rabbitmqadmin close connection name=NAME", "loses up to 2 messages"},
+	} {
+		s := newGuardedBroker(t, server.Options{})
+		s.want(0, "declare-queue q --arg x-max-length=1")
+		name := s.hang(3)
+		s.expect(false, "would drop 2", "ctl close-connection --allow-drops=false", name)
+		s.expect(false, "would lose 2", "ctl close-connection --max-lost 1", name)
+		words := strings.Fields(c.line)
+		for i := range words {
+			words[i] = strings.ReplaceAll(words[i], "NAME", name)
+		}
+		s.expect(true, c.want, "", words...)
+		s.await("list connections --json", "[]")
+		s.await("inventory q", "1 ready")
+	}
+}
+
+func TestRefusedCloseEndsTheOtherConnectionsOfAUser(t *testing.T) {
+	for _, query := range []string{"?allow-drops=false", "?max-lost=1"} {
+		s := newGuardedBroker(t, server.Options{})
+		s.want(0, "declare-queue q --arg x-max-length=1")
+		s.hang(3)
+		idle := must.Get(amqp091.Dial(s.amqp))(t)
+		closed := idle.NotifyClose(make(chan *amqp091.Error, 1))
+		client := apiclient.Client{URL: s.url, User: "guest", Password: "guest"}
+		_, _, err := client.Do(t.Context(), apiclient.Request{Method: "DELETE", Path: api.Path("connections", "username", "guest") + query})
+		if apiclient.Status(err) != http.StatusConflict || !strings.Contains(err.Error(), "only 1 of the 2 connections were closed") {
+			t.Fatalf("%s: got %v, want a conflict", query, err)
+		}
+		if e := <-closed; e.Code != amqp091.ConnectionForced {
+			t.Errorf("%s: the idle connection ended with %v", query, e)
+		}
+		s.want(0, "inventory q", "3 unacknowledged")
+	}
+}
+
 func TestClosingStopsBeforeDrops(t *testing.T) {
-	s := newGuardedBroker(t, server.Options{})
+	s := newGuardedBroker(t, server.Options{Rules: guardClosing})
 	s.want(0, "declare-queue q --arg x-max-length=100")
 	name := s.hang(1000)
 	client := apiclient.Client{URL: s.url, User: "guest", Password: "guest"}
@@ -81,7 +125,7 @@ func TestClosingStopsBeforeDrops(t *testing.T) {
 }
 
 func TestClosingCountsAllConnectionsOfAUser(t *testing.T) {
-	s := newGuardedBroker(t, server.Options{})
+	s := newGuardedBroker(t, server.Options{Rules: guardClosing})
 	s.want(0, "declare-queue q --arg x-max-length=1")
 	for range 2 {
 		conn := must.Get(amqp091.Dial(s.amqp))(t)
@@ -100,8 +144,8 @@ func TestClosingCountsAllConnectionsOfAUser(t *testing.T) {
 }
 
 func TestGuardOffAllowsDropsByDefault(t *testing.T) {
-	newGuardedBroker(t, server.Options{TransferGuard: core.GuardOff}).expectDropsByDefault()
-	newGuardedBroker(t, server.Options{TransferGuard: core.GuardLimits, GuardOnlyTransfers: true}).expectDropsByDefault()
+	newGuardedBroker(t, server.Options{TransferGuard: core.GuardOff, Rules: guardClosing}).expectDropsByDefault()
+	newGuardedBroker(t, server.Options{TransferGuard: core.GuardLimits, GuardOnlyTransfers: true, Rules: guardClosing}).expectDropsByDefault()
 }
 
 func (s guardedBroker) expectDropsByDefault() {

@@ -31,6 +31,8 @@ type Preview struct {
 	Undo    *Undo    `json:"undo,omitempty"`   // nil if the action removes nothing
 	// Uncounted means that an unknown number of further messages can be lost.
 	Uncounted bool `json:"uncounted,omitempty"`
+	// Expired is the part of Lost that has expired while a consumer held it. max-lost omits it.
+	Expired int `json:"messages_expired,omitempty"`
 
 	// The response that the action would have.
 	Transfer *Transferred      `json:"transfer,omitempty"`

@@ -39,7 +39,8 @@ func runner(t *testing.T, tool string, b *brokertest.Broker, dir string) func(..
 	}
 }
 
-func TestRound(t *testing.T) {
+// versionOne returns the script of RabbitMQ's management plugin.
+func versionOne(t *testing.T) string {
 	pattern := filepath.Join(brokertest.RabbitMQDir(), "lib/rabbitmq/plugins/rabbitmq_management-*/priv/www/cli/rabbitmqadmin")
 	found, _ := filepath.Glob(pattern)
 	source, err := os.ReadFile(brokertest.Need(t, append(found, pattern)[0]))
@@ -50,6 +51,11 @@ func TestRound(t *testing.T) {
 	if err := os.WriteFile(script, source, 0o700); err != nil {
 		t.Fatal(err)
 	}
+	return script
+}
+
+func TestRound(t *testing.T) {
+	script := versionOne(t)
 	b := brokertest.Start(t, brokertest.Options{})
 	dir := t.TempDir()
 	run := runner(t, script, b, dir)

@@ -95,3 +95,10 @@ func IfTerminal(w io.Writer) io.Writer {
 	}
 	return io.Discard
 }
+
+// PrintCloseLoss reports the loss that the broker has predicted for a close of connections.
+func PrintCloseLoss(w io.Writer, header http.Header) {
+	if lost, _ := strconv.Atoi(header.Get(api.LostHeader)); lost > 0 {
+		fmt.Fprintln(w, "warning: closing loses up to", Count(lost, "message"))
+	}
+}

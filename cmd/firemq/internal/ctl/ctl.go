@@ -521,6 +521,6 @@ func (x *ctl) brokerVerbs() []*cobra.Command {
 		return x.destroy(ops.CloseConnection.With(in, a[0]), "connection %s closed", printable(a[0]))
 	})
 	closeConnection.Flags().StringVar(&reason, "reason", "", "reason to send to the client")
-	closeConnection.Flags().BoolVar(&allowDrops, "allow-drops", false, "close although queues drop requeued messages")
+	closeConnection.Flags().BoolVar(&allowDrops, "allow-drops", false, "close although queues drop requeued messages, which is the broker's default; =false refuses such a close")
 	return []*cobra.Command{addVHost, x.destructive(deleteVHost), traceOn, traceOff, export, load, x.destructive(closeConnection)}
 }

@@ -106,8 +106,8 @@ func (x *ctl) checkMaxLost(p *api.Preview) error {
 	if x.guarded() && p.Uncounted {
 		return errors.New("the loss cannot be counted: omit --max-lost to accept it")
 	}
-	if x.guarded() && uint(p.Lost) > x.maxLost {
-		return fmt.Errorf("%s would be lost, but --max-lost is %d", count(p.Lost, "message"), x.maxLost)
+	if lost := p.Lost - p.Expired; x.guarded() && uint(lost) > x.maxLost {
+		return fmt.Errorf("%s would be lost, but --max-lost is %d", count(lost, "message"), x.maxLost)
 	}
 	return nil
 }

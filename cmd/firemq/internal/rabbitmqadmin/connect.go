@@ -144,6 +144,9 @@ func (s *session) request(method, path string, body any) ([]byte, error) {
 		quoted := strconv.Quote(warning) // it can contain names with control characters
 		fmt.Fprintln(s.Err, "warning:", quoted[1:len(quoted)-1])
 	}
+	if method == http.MethodDelete && strings.HasPrefix(path, "/api/connections/") {
+		console.PrintCloseLoss(s.Err, header)
+	}
 	console.PrintUndo(s.hints, console.UndoOf(header), s.brokerFlags()...)
 	if _, ok := errors.AsType[*apiclient.Unreachable](err); ok {
 		return nil, fmt.Errorf("%s: %w; check that the broker is running, and --host and --port", "Could not connect", err)

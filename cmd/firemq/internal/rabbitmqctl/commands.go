@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/cmd/firemq/internal/console"
 	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/internal/ops"
@@ -652,7 +653,7 @@ func (c *call) closeConnection(id, reason string) error {
 	}
 	for _, k := range all {
 		if k.Name == id || pid(k.Name, nil) == id {
-			if err := c.do(ops.CloseConnection.With(c.closing(reason), k.Name)); status(err) != 404 {
+			if err := c.close(ops.CloseConnection.With(c.closing(reason), k.Name)); status(err) != 404 {
 				return err
 			}
 		}
@@ -666,6 +667,13 @@ func (c *call) closing(reason string) ops.CloseReason {
 		in.AllowDrops = ops.Set(true)
 	}
 	return in
+}
+
+// close reports drops on standard error, because scripts read RabbitMQ's lines from standard output.
+func (c *call) close(op ops.Call) error {
+	_, header, err := c.exchange(op)
+	console.PrintCloseLoss(c.t.Err, header)
+	return err
 }
 
 func (c *call) connections() (all []api.Connection, err error) {
@@ -692,7 +700,7 @@ func closeConnections(c *call) error {
 		if limit, _ := strconv.Atoi(c.options["limit"]); limit > 0 && closed == limit {
 			break
 		}
-		switch err := c.do(ops.CloseConnection.With(c.closing(c.args[0]), k.Name)); {
+		switch err := c.close(ops.CloseConnection.With(c.closing(c.args[0]), k.Name)); {
 		case err == nil:
 			closed++
 		case status(err) == 409: // it would drop messages, which is no reason to keep the others
@@ -707,7 +715,7 @@ func closeConnections(c *call) error {
 
 func closeUserConnections(c *call) error {
 	c.announce("Closing connections of user %s, reason: %s...", c.args[0], c.args[1])
-	return c.do(ops.CloseUserConnections.With(c.closing(c.args[1]), c.args[0]))
+	return c.close(ops.CloseUserConnections.With(c.closing(c.args[1]), c.args[0]))
 }
 
 // Policies and parameters.

@@ -354,11 +354,17 @@ func (c *call) broker() apiclient.API { return c.request }
 
 // request asks the API as the configured user.
 func (c *call) request(op ops.Call) ([]byte, error) {
+	p, _, err := c.exchange(op)
+	return p, err
+}
+
+// exchange is request with the headers of the response.
+func (c *call) exchange(op ops.Call) ([]byte, http.Header, error) {
 	c.api.User, c.api.Password = c.user, c.pass
 	p, header, err := c.api.Call(c.ctx, op)
 	c.printWarnings(header)
 	console.PrintUndo(c.t.hints, console.UndoOf(header))
-	return p, c.explain(err)
+	return p, header, c.explain(err)
 }
 
 // explain gives an error of the client its text and exit status.
