@@ -31,7 +31,10 @@ func newEffective(b *Broker, own *policy.Settings, g Governing) *effective {
 }
 
 func (b *Broker) compatibility() policy.Compatibility {
-	return policy.Compatibility{Series: b.opt.Compatibility, Extensions: b.Extensions(), LegacyDeduplication: b.LegacyDeduplication()}
+	return policy.Compatibility{
+		Series: b.opt.Compatibility, Extensions: b.Extensions(), LegacyDeduplication: b.LegacyDeduplication(),
+		IgnoreWorkQueueArguments: b.opt.Rules.IgnoreWorkQueueArguments,
+	}
 }
 
 // DeliveryLimit is the effective delivery limit, or queue.None.

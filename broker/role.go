@@ -17,6 +17,10 @@ const (
 
 // makeQueue returns a transient queue. topology.addQueue gives it its role and its policies.
 func (b *Broker) makeQueue(d *QueueDef, own *policy.Settings) *Queue {
+	// The journal has the groups of a stored queue's messages, so such a queue keeps them.
+	if own != nil && !d.Grouped {
+		own = b.compatibility().Declared(own)
+	}
 	q := &Queue{b: b, vhost: d.VHost, name: d.Name, id: d.ID, autoDelete: d.AutoDelete, args: d.Args, declaredBy: d.User, own: own}
 	q.paused.Store(d.Paused)
 	q.grouped = own != nil && own.Config.Grouped

@@ -69,7 +69,7 @@ const (
 var table = bySection(slices.Concat(
 	baseSettings, tlsSettings, exposureSettings, authSettings, oauthSettings, proxySettings,
 	streamSettings, kafkaSettings, mqttStompSettings, clusterSettings, networkSettings, httpSettings, ruleSettings,
-	bucketSettings, linkSettings, trashSettings, backlogSettings,
+	bucketSettings, linkSettings, trashSettings, backlogSettings, compatibilitySettings,
 ))
 
 var baseSettings = []Setting{
@@ -371,7 +371,7 @@ type given struct {
 	text   string
 	source source
 	line   int    // of the file
-	name   string // byStandard, bySecretFile: the variable; byRabbitMQ: the place and key
+	name   string // byStandard, bySecretFile: the variable; byRabbitMQ: the place and key; byLevel: the level
 }
 
 // source is where a value comes from; the greater one wins.
@@ -379,6 +379,7 @@ type source uint8
 
 const (
 	byDefault source = iota
+	byLevel
 	byRabbitMQ
 	byStandard
 	byFile
@@ -447,6 +448,7 @@ func Review(from Sources) (*Config, error) {
 		}
 	}
 	errs = append(c.readRabbitMQ(&from), errs...)
+	c.applyLevel()
 	if err := c.keepEarlierData(&from); err != nil {
 		bad(err)
 	}
@@ -464,6 +466,7 @@ func Review(from Sources) (*Config, error) {
 		c.warnOfCertificateLogin()
 		c.warnOfBackends()
 		c.warnOfBucket()
+		c.warnOfClosingGuard()
 	}
 	return c, errors.Join(errs...)
 }
@@ -553,6 +556,8 @@ func (c *Config) place(i int) string {
 			return fmt.Sprintf("--%s %q, whose host is that of %s", s.Flag, text, v.name)
 		}
 		return fmt.Sprintf("%s = %q", v.name, text)
+	case byLevel:
+		return fmt.Sprintf("%s = %s, from %s", s.Name(), s.kind.toml(text), v.name)
 	case byStandard, bySecretFile:
 		return fmt.Sprintf("environment variable %s=%q", v.name, text)
 	case byFile:

@@ -59,7 +59,7 @@ var samples = map[string]struct {
 	"ephemeral":              boolSamples,
 	"import":                 {good: []sample{{"/etc/firemq/definitions.json", ""}, {"b.json", ""}}},
 	"memory-limit":           {good: []sample{{"512MB", ""}, {"2GiB", ""}, {"1000000000", ""}, {"60%", ""}, {"0", ""}, {"64mib", ""}}, bad: []sample{{"much", "512MB"}, {"101%", "between 1% and 100%"}, {"0%", "between"}, {"1MB", "at least 32MiB"}, {"9999999999GiB", "too large"}}},
-	"trash-keep":             {good: []sample{{"1h", ""}, {"0", ""}, {"7d", ""}}, bad: []sample{{"-1s", "must be between"}, {"on", "a duration"}}},
+	"trash-keep":             {good: []sample{{"1h", ""}, {"0", ""}, {"7d", ""}, {"inherit", ""}}, bad: []sample{{"-1s", "must be between"}, {"on", "a duration"}}},
 	"trash-size":             {good: []sample{{"1GB", ""}, {"5%", ""}, {"1MiB", ""}}, bad: []sample{{"0", "--trash-keep 0"}, {"101%", "percentage"}, {"2.5%", "whole number"}, {"10", "add a unit"}}},
 	"trash-queue-size":       {good: []sample{{"1GB", ""}, {"1KiB", ""}, {"1MiB", ""}}, bad: []sample{{"0", "more than 0"}, {"5%", "not a size"}}},
 	"disk-free-limit":        {good: []sample{{"1GB", ""}, {"0", ""}, {"5 GB", ""}}, bad: []sample{{"-1", "not a size"}, {"5PB", "not a size"}, {"", "not a size"}}},

@@ -184,7 +184,7 @@ func DefaultText() string {
 	var b strings.Builder
 	b.WriteString(`# FireMQ configuration. Flags and environment variables take precedence over this file.
 # Every setting is listed with its default. Delete the settings that you do not change,
-# because a value in this file overrides rabbitmq.conf and the RABBITMQ_* variables.
+# because a value in this file overrides rabbitmq.conf, the RABBITMQ_* variables and compat.level.
 #
 # Sizes are bytes or have a unit (512MB, 2GiB). Durations are seconds or have units (1m30s).
 # "firemq config check" validates this file. "firemq config show" prints the effective values.
@@ -278,7 +278,7 @@ func (c *Config) origin(i int) string {
 		return "--" + s.Flag
 	case byDev:
 		return "--dev"
-	case byStandard, byRabbitMQ, bySecretFile:
+	case byStandard, byRabbitMQ, bySecretFile, byLevel:
 		return v.name
 	case byEnv:
 		return s.Env()

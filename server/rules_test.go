@@ -13,8 +13,8 @@ func init() {
 		"web-mqtt-origins": samples["ws-origins"], "web-stomp-origins": samples["ws-origins"],
 		"relaxed-redeclare": boolSamples, "import-if-changed": boolSamples, "lock-operator-policies": boolSamples,
 		"transient-exchanges": boolSamples, "no-expiry": boolSamples, "legacy-deduplication": boolSamples, "no-bulk-user-events": boolSamples,
-		"guard-only-transfers": boolSamples, "guard-closing": boolSamples,
-		"cors-origins":         samples["ws-origins"], "password-pattern": patternSamples,
+		"guard-only-transfers": boolSamples, "guard-closing": boolSamples, "ignore-work-queue-arguments": boolSamples,
+		"cors-origins": samples["ws-origins"], "password-pattern": patternSamples,
 
 		"default-queue-type":    values("quorum", "stream", sample{"lazy", "expected one of"}),
 		"fire-websocket":        values("strict", "off", sample{"true", "expected one of"}),

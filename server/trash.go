@@ -23,13 +23,15 @@ type TrashOptions struct {
 	// QueueBytes limits a queue's rejected messages, and its expired ones. Those that a length
 	// limit drops get a quarter. 0: 64 MiB.
 	QueueBytes int64
+
+	inherit bool // with a Keep of 0, a new directory gets no trash either
 }
 
 var trashSettings = []Setting{
 	{
 		Flag: "trash-keep", Section: "trash", Key: "keep", Default: "auto", Arg: "duration", kind: duration,
-		Help:  "how long removed messages and deleted queues can be restored; 0 turns the trash off; auto is 24h, but off in data of an earlier release",
-		apply: field(func(c *Config) *time.Duration { return &c.Options.Trash.Keep }, parseTrashKeep),
+		Help:  "how long removed messages and deleted queues can be restored; 0 turns the trash off; auto is 24h, but off in data of an earlier release; inherit is also off in new data",
+		apply: func(c *Config, s string) error { return c.Options.Trash.parseKeep(s) },
 	},
 	{
 		Flag: "trash-size", Section: "trash", Key: "size", Default: "10%", Arg: "size", kind: size,
@@ -43,8 +45,14 @@ var trashSettings = []Setting{
 	},
 }
 
+func (o *TrashOptions) parseKeep(s string) (err error) {
+	o.inherit = s == "inherit"
+	o.Keep, err = parseTrashKeep(s)
+	return err
+}
+
 func parseTrashKeep(s string) (time.Duration, error) {
-	if s == "auto" {
+	if s == "auto" || s == "inherit" {
 		return 0, nil
 	}
 	if d, err := parseDuration(s); err == nil && d == 0 {
@@ -81,6 +89,8 @@ func (s *Server) configureTrash(dir *datadir.Dir, o *broker.Options) {
 	switch keep := s.opt.Trash.Keep; {
 	case keep > 0:
 		dir.Trash = datadir.TrashOn
+	case keep == 0 && s.opt.Trash.inherit:
+		dir.Trash = datadir.TrashIfUsed
 	case keep == 0:
 		dir.Trash = datadir.TrashIfNew
 	}

@@ -14,11 +14,13 @@ const (
 	TrashOff   TrashMode = iota
 	TrashIfNew           // also if it was on before
 	TrashOn
+	TrashIfUsed // only if it was on before
 )
 
 // trashSwitch returns broker.TrashOptions.Enabled. isNew means that the directory has no data.
 func (d *Dir) trashSwitch(isNew bool, log *slog.Logger) func() bool {
-	if d.Trash == TrashOff || d.Trash == TrashIfNew && !isNew && !d.marker.Trash {
+	inherited := d.Trash != TrashOff && d.marker.Trash
+	if !inherited && d.Trash != TrashOn && (d.Trash != TrashIfNew || !isNew) {
 		return nil
 	}
 	d.wantsTrash = true

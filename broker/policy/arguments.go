@@ -97,6 +97,8 @@ type Settings struct {
 	ownDeliveryLimit  bool   // so is the delivery limit, not the default
 	ownExpireAnywhere bool
 	dedup             dedupSettings
+
+	ignoresWorkArguments bool // see Compatibility.Declared
 }
 
 // Invalid refuses a declare or consume: PRECONDITION_FAILED with this text.

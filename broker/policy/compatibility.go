@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
 )
 
@@ -68,6 +69,19 @@ type Compatibility struct {
 	Extensions bool
 	// LegacyDeduplication always applies the cache arguments of a queue, and ignores pluginKey.
 	LegacyDeduplication bool
+	// IgnoreWorkQueueArguments makes the arguments of work queues unknown ones. Their policy keys apply.
+	IgnoreWorkQueueArguments bool
+}
+
+// Declared returns the result of Parse without the arguments that the broker's settings ignore.
+func (c Compatibility) Declared(parsed *Settings) *Settings {
+	if !c.IgnoreWorkQueueArguments || parsed.Limits == (queue.Limits{}) && parsed.GroupBy == "" {
+		return parsed
+	}
+	s := parsed.WithoutGroups()
+	s.Limits = queue.Limits{}
+	s.ignoresWorkArguments = true
+	return s
 }
 
 // Resolve returns the settings of a queue, given those of its arguments. definition is the Effective
@@ -119,6 +133,9 @@ func (c Compatibility) CheckNew(t Type, args table.Table, resource string) *Inva
 	retries := t == Quorum || t == Classic && c.Extensions
 	if c.Series != RabbitMQ42 && i >= 0 && !retries {
 		return invalid("invalid arg '%s' for %s of queue type %s", args[i].Name, resource, t.module())
+	}
+	if c.IgnoreWorkQueueArguments {
+		args = slices.DeleteFunc(slices.Clone(args), isWorkQueueArgument)
 	}
 	if bad := checkWorkQueue(t, args, resource); bad != nil || t == Stream {
 		return bad

@@ -97,6 +97,8 @@ func (s *Settings) Ignored(args, definition table.Table) (list []string) {
 			add(f.Name, "applies only to "+typeNames(k))
 		case k.Check == queuekey.WhenNew && checkArgument(k, f.Value, args) != "":
 			add(f.Name, "invalid value")
+		case k.Feature == queuekey.WorkQueue && s.ignoresWorkArguments:
+			add(f.Name, "compat.ignore_work_queue_arguments is set")
 		case s.dedup.plugin && (key == "cache-size" || key == "cache-ttl"):
 			add(f.Name, "RabbitMQ's plugin ignores it on a queue; set the policy key "+key)
 		case k.Ignored != "":

@@ -91,6 +91,10 @@ func (s Settings) WithoutGroups() *Settings {
 	return &s
 }
 
+func isWorkQueueArgument(f table.Field) bool {
+	return queuekey.OfArgument(f.Name).Feature == queuekey.WorkQueue
+}
+
 // checkWorkQueue refuses the combinations of a new queue that could not keep their promise.
 func checkWorkQueue(t Type, args table.Table, resource string) *Invalid {
 	has := func(name string) bool {
@@ -100,7 +104,7 @@ func checkWorkQueue(t Type, args table.Table, resource string) *Invalid {
 	refuse := func(name, reason string) *Invalid {
 		return invalid("invalid arg '%s' for %s: %s", name, resource, reason)
 	}
-	first := slices.IndexFunc(args, func(f table.Field) bool { return queuekey.OfArgument(f.Name).Feature == queuekey.WorkQueue })
+	first := slices.IndexFunc(args, isWorkQueueArgument)
 	switch {
 	case first >= 0 && t == Stream:
 		return refuse(args[first].Name, "each consumer reads a stream by itself; use a classic or a quorum queue")
@@ -118,7 +122,7 @@ func (s *Settings) whyWorkKeyIgnored(key string) string {
 	case s.Type == Stream:
 		return "applies only to classic queues and quorum queues"
 	case key == groupBy && s.GroupBy == "":
-		return "the queue is from an earlier release; declare a new one"
+		return "the queue is from an earlier release, or was declared while the broker ignored it; declare a new one"
 	case key == groupConcurrency && s.GroupBy == "":
 		return "requires x-group-by"
 	case key == deliveryBurst && s.Limits.Rate == 0:

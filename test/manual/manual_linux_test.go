@@ -25,6 +25,7 @@ func TestCommandsPrintWhatThePagesShow(t *testing.T) {
 		"docs/trash.md":       {},
 		"docs/tutorials.md":   {"## 3. Publish/subscribe", "## 6. RPC"},
 		"docs/undo.md":        {},
+		"docs/upgrading.md":   {},
 		"docs/work-queues.md": {"", "## Find a blocked group"},
 	} {
 		t.Run(page, func(t *testing.T) {
