@@ -19,7 +19,8 @@ import (
 //	corrects: The count omitted delayed messages.
 //	match: purged 3, want 2
 //
-// An entry has either a setting, or a wrong result and a match. Comment lines start with #.
+// An entry has either a wrong result and a match, or one of the few settings that releases.go allows.
+// Comment lines start with #.
 type Entry struct {
 	Title    string
 	In       []string       // "programs", "scripts" or PACKAGE.TEST, separated by spaces

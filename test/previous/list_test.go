@@ -20,10 +20,22 @@ const (
 )
 
 func TestListFiles(t *testing.T) {
-	for _, file := range must.Get(filepath.Glob("testdata/*.txt"))(t) {
-		if _, err := parseList(string(must.Get(os.ReadFile(file))(t))); err != nil {
-			t.Errorf("%s: %v", file, err)
+	for _, r := range releases {
+		if _, err := r.list(); err != nil {
+			t.Errorf("%s: %v", r.commit, err)
 		}
+	}
+	if files := must.Get(filepath.Glob("testdata/*.txt"))(t); len(files) != len(releases) {
+		t.Errorf("got the lists %v, want one for each release", files)
+	}
+}
+
+func TestASettingExcusesNoDifference(t *testing.T) {
+	for _, r := range releases {
+		if _, err := r.parse(restored); err == nil || !strings.Contains(err.Error(), "opt-in") {
+			t.Errorf("%s: got %v, want a refusal", r.commit, err)
+		}
+		must.Get(r.parse(corrected))(t)
 	}
 }
 

@@ -19,8 +19,8 @@ import (
 
 // TestPreviousOwnTests has a subtest for each package, such as crash or compat-go.
 func TestPreviousOwnTests(t *testing.T) {
-	commit, entries := release(t)
-	source := filepath.Join(brokertest.Root(), ".cache", "previous", commit)
+	r, entries := selected(t)
+	source := filepath.Join(brokertest.Root(), ".cache", "previous", r.commit)
 	packages := processTests(t, source)
 	for _, e := range entries {
 		for _, place := range e.In {
@@ -38,7 +38,7 @@ func TestPreviousOwnTests(t *testing.T) {
 	})
 	for _, dir := range slices.Sorted(maps.Keys(packages)) {
 		t.Run(strings.ReplaceAll(dir, "/", "-"), func(t *testing.T) {
-			p := &oldPackage{t: t, source: source, dir: dir, passed: map[string]bool{}}
+			p := &oldPackage{t: t, source: source, dir: dir, env: r.env, passed: map[string]bool{}}
 			// Compiling first keeps the compiler from slowing down the tests of other packages.
 			p.goCommand("list", "-export", "-test").Run() // go test reports any error
 			t.Parallel()
@@ -65,6 +65,7 @@ func processTests(t *testing.T, source string) map[string][]string {
 type oldPackage struct {
 	t           *testing.T
 	source, dir string
+	env         []string // of every run
 
 	starts int // of the new binary
 	passed map[string]bool
@@ -107,7 +108,7 @@ func (p *oldPackage) trial(names ...string) trial {
 
 func (p *oldPackage) run(names, env []string) (failures []*Difference) {
 	t := p.t
-	binary, starts := wrapBinary(t, env)
+	binary, starts := wrapBinary(t, slices.Concat(p.env, env))
 	cmd := p.goCommand("test", "-json", "-count=1", "-vet=off", "-timeout=30m", "-parallel=6", "-run=^("+strings.Join(names, "|")+")$")
 	cmd.Env = append(cmd.Env, "FIREMQ_BIN="+binary)
 	events, err := cmd.CombinedOutput()

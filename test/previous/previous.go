@@ -1,22 +1,19 @@
-// Package previous compares the behaviour of a new binary with that of the previous release.
-// "make test-previous" runs three tests, which are otherwise skipped:
+// Package previous compares the behaviour of a new binary with that of earlier releases.
+// "make test-previous" runs these tests for each release. They are otherwise skipped:
 //
 //	TestPreviousOwnTests  the release's own process tests, on the new binary
 //	TestPreviousPrograms  random programs of clients and operators, on both binaries
 //	TestPreviousScripts   the random AMQP scripts of test/oracle, on both binaries
+//	TestPreviousRollback  the manual's methods of going back to the release
 //
 // Every difference fails unless an [Entry] accepts it, and so does an entry that is not needed.
 package previous
 
 import (
-	"errors"
-	"io/fs"
 	"iter"
-	"os"
-	"path/filepath"
+	"slices"
 	"testing"
 
-	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/seeded"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -42,16 +39,14 @@ type trial func(env []string) iter.Seq2[uint64, *Difference]
 // Compare runs count seeds, and checks their differences against the list's entries for a place.
 // It calls start once for each combination of settings.
 func Compare(t *testing.T, place string, count uint64, start func(Sides) Player) {
-	_, entries := release(t)
-	binary := os.Getenv("FIREMQ_PREVIOUS_BIN")
-	if binary == "" {
-		t.Fatal("FIREMQ_PREVIOUS_BIN is not set; run make test-previous")
-	}
+	r, entries := selected(t)
+	binary := r.binary(t)
 	first, seeds := seeded.Range(t, count, count)
 	// Other seeds need not reach the listed differences, and can be endless.
 	defaultSeeds := first == 1 && seeds == count
 	run := func(env []string) iter.Seq2[uint64, *Difference] {
 		return func(yield func(uint64, *Difference) bool) {
+			env := slices.Concat(r.env, env)
 			t.Logf("running up to %d %s with the settings %v", seeds, place, env)
 			flags := []string{"--fsync=false"}
 			play := start(Sides{{Binary: binary, Flags: flags}, {Binary: brokertest.Binary(t), Flags: flags, Env: env}})
@@ -76,19 +71,6 @@ func Compare(t *testing.T, place string, count uint64, start func(Sides) Player)
 		}
 	})
 	reportStale(t, place, stale)
-}
-
-// release returns the commit of the previous release and its list, or skips the test.
-func release(t *testing.T) (commit string, entries list) {
-	commit = os.Getenv("FIREMQ_PREVIOUS")
-	if commit == "" {
-		t.Skip("FIREMQ_PREVIOUS is not set; run make test-previous")
-	}
-	text, err := os.ReadFile(filepath.Join(brokertest.Root(), "test", "previous", "testdata", commit+".txt"))
-	if !errors.Is(err, fs.ErrNotExist) {
-		must.Succeed(t, err)
-	}
-	return commit, must.Get(parseList(string(text)))(t)
 }
 
 func reportStale(t *testing.T, place string, stale list) {

@@ -1,19 +1,22 @@
 # Rules for test/previous.
 
+# The releases to compare with. Each has a row in releases.go. PREVIOUS=COMMIT selects one.
+COMPARED = $(if $(filter command line,$(origin PREVIOUS)),$(PREVIOUS),8bd73288 c33d6978)
 # A commit to test instead of the working tree.
 CANDIDATE =
-# Selects a part: Programs, Scripts, OwnTests, or some packages as in OwnTests/(crash|compat-go).
+# Selects a part: Programs, Scripts, Rollback, OwnTests, or some packages as in OwnTests/(crash|compat-go).
 COMPARE =
 
 .PHONY: test-previous previous-deps
 
-## Check: The tests of release PREVIOUS on the new binary, and random programs on both binaries
+## Check: The tests of earlier releases on the new binary, random programs on both binaries, and rollbacks
 test-previous: previous-deps $(GO_WORK) $(if $(CANDIDATE),.cache/bin/firemq-$(CANDIDATE),test-binary)
-	$(if $(filter-out Programs Scripts OwnTests OwnTests/%,$(COMPARE)),$(error COMPARE must be Programs or Scripts or OwnTests[/PACKAGES]))
-	$(WORKSPACE) FIREMQ_BIN=$(TEST_BIN)$(CANDIDATE:%=-%) \
-		FIREMQ_PREVIOUS=$(PREVIOUS) FIREMQ_PREVIOUS_BIN=$(TEST_BIN)-$(PREVIOUS) \
-		go test -C test -v -count=1 -vet=off -p=1 -parallel=3 -timeout=90m -run='^TestPrevious$(COMPARE)' ./previous ./oracle ./cluster
-previous-deps: .cache/bin/firemq-$(PREVIOUS) .cache/previous/$(PREVIOUS)/tests.txt
+	$(if $(filter-out Programs Scripts Rollback OwnTests OwnTests/%,$(COMPARE)),$(error COMPARE must be Programs, Scripts, Rollback or OwnTests[/PACKAGES]))
+	status=0; for release in $(COMPARED); do \
+		$(WORKSPACE) FIREMQ_BIN=$(TEST_BIN)$(CANDIDATE:%=-%) FIREMQ_PREVIOUS=$$release FIREMQ_PREVIOUS_BIN=$(TEST_BIN)-$$release \
+			go test -C test -v -count=1 -vet=off -p=1 -parallel=3 -timeout=90m -run='^TestPrevious$(COMPARE)' ./previous ./oracle ./cluster || status=1; \
+	done; exit $$status
+previous-deps: $(COMPARED:%=.cache/bin/firemq-%) $(COMPARED:%=.cache/previous/%/tests.txt)
 
 # The source of a release, and the list of its tests. Without the main package, a test that ignores
 # FIREMQ_BIN fails instead of building the old broker.
