@@ -22,6 +22,7 @@ const (
 type producer struct {
 	// Owned by the reader, or by the goroutine for which it waits.
 	request     wire.Produce
+	kept        bool        // request no longer aliases the input
 	denied      *wire.Error // the user may not use the request's transactional ID
 	batches     []batch     // of request.Partitions
 	response    kmsg.ProduceResponse
@@ -91,6 +92,10 @@ func (s *Session) produce() {
 
 // keepProduce copies the request, so that it outlasts the turn.
 func (s *Session) keepProduce() {
+	if s.producer.kept {
+		return
+	}
+	s.producer.kept = true
 	s.request = s.request.Clone()
 	s.producer.request.Parse(&s.request)
 }
@@ -190,12 +195,12 @@ func (s *Session) store(n int) {
 // finishProduce queues the response for the commit at the end of the turn.
 func (s *Session) finishProduce() {
 	p := &s.producer
+	listsRecords := p.request.Acks != 0 && p.hasInvalidRecords()
+	if listsRecords {
+		s.keepProduce()
+	}
 	topics := p.response.Topics[:0]
-	var failure *wire.Error
 	for i, part := range p.request.Partitions {
-		if e := p.batches[i].err; e != nil && e.Code != postponedCode { // retries would flood the log
-			failure = e
-		}
 		if i == 0 || p.request.Partitions[i-1].Topic != part.Topic {
 			topics = append(topics, kmsg.ProduceResponseTopic{Topic: part.Topic.Name, TopicID: part.Topic.ID, Partitions: p.partitions[i:i]})
 		}
@@ -206,10 +211,26 @@ func (s *Session) finishProduce() {
 	if s.throttle != nil {
 		p.response.ThrottleMillis = s.chargeProduced()
 	}
+	if listsRecords {
+		s.respondWithRecordErrors()
+		return
+	}
 	if p.request.Acks != 0 {
 		s.peer.Lock()
 		p.pending = appendResponse(p.pending, &s.request, &p.response)
 		s.peer.Outbox.Unlock() // nothing is staged
+	}
+	s.endProduce()
+}
+
+// endProduce reports the request's last failure, and releases the request.
+func (s *Session) endProduce() {
+	p := &s.producer
+	var failure *wire.Error
+	for i := range p.batches {
+		if e := p.batches[i].err; e != nil && e.Code != postponedCode { // retries would flood the log
+			failure = e
+		}
 	}
 	if failure != nil && p.request.Acks == 0 {
 		s.fail("a request with acks=0 failed: " + failure.Text) // the client then refreshes its metadata
@@ -245,6 +266,7 @@ func (s *Session) storeBatch(index int32, b *batch) (r kmsg.ProduceResponseTopic
 // release drops the references to the input.
 func (p *producer) release() {
 	p.request.TransactionalID = ""
+	p.kept = false
 	clear(p.request.Partitions)
 	clear(p.batches)
 	clear(p.response.Topics)

@@ -9,8 +9,6 @@ import (
 	"github.com/firemq/firemq/internal/frames/kafka"
 )
 
-var errKeyless = kafka.Errorf(kafka.InvalidRecord, "a compacted topic cannot accept a record without a key; set a key")
-
 // Produce checks a batch against the topic's settings, may replace its timestamps, and appends it.
 // The caller starts the commit. See stream.Log.AppendKafka.
 func (s *Stream) Produce(b *kafka.Checked, now int64) (offset uint64, duplicate bool, e *kafka.Error) {
@@ -23,20 +21,23 @@ func (s *Stream) Produce(b *kafka.Checked, now int64) (offset uint64, duplicate 
 
 func (s *Stream) applyBatchRules(b *kafka.Checked, now int64) *kafka.Error {
 	settings := s.Settings()
-	switch r := &settings.Batch; {
-	case b.Keyless && settings.Compacts:
-		return errKeyless
-	case int64(len(b.Batch)) > r.MaxBytes:
+	r := &settings.Batch
+	if int64(len(b.Batch)) > r.MaxBytes {
 		return kafka.Errorf(kafka.MessageTooLarge, "the record batch of %d bytes exceeds the topic's max.message.bytes of %d", len(b.Batch), r.MaxBytes)
-	case b.Compressed() && int64(b.LargestRecord()) > r.MaxDecompressed:
-		return kafka.Errorf(kafka.InvalidRecord, "a record of %d bytes exceeds the topic's max.decompressed.message.bytes of %d", b.LargestRecord(), r.MaxDecompressed)
-	case r.AppendTime:
+	}
+	rules := kafka.RecordRules{NeedsKey: settings.Compacts, MaxBytes: math.MaxInt64, LimitsTime: !r.AppendTime, Now: now, Before: r.Before}
+	if b.Compressed() {
+		rules.MaxBytes = r.MaxDecompressed
+	}
+	if b.Newest > now { // spares most batches the lookup of the format
+		rules.After = s.timestampAfter(r)
+	}
+	if e := b.Enforce(rules); e != nil {
+		return e
+	}
+	if r.AppendTime {
 		b.Stamp(now)
 		b.AppendTime = now
-	case b.Oldest < now-r.Before:
-		return invalidTimestamp(b.Oldest, r.Before, "before", now)
-	case b.Newest > now && b.Newest-now > s.timestampAfter(r):
-		return invalidTimestamp(b.Newest, s.timestampAfter(r), "after", now)
 	}
 	return nil
 }
@@ -50,12 +51,6 @@ func (s *Stream) timestampAfter(r *policy.BatchRules) int64 {
 		return math.MaxInt64
 	}
 	return policy.DefaultTimestampAfter
-}
-
-func invalidTimestamp(timestamp, limit int64, side string, now int64) *kafka.Error {
-	return kafka.Errorf(kafka.InvalidTimestamp,
-		"the timestamp %d is more than %d ms %s the broker's time of %d; send Unix time in ms, or raise the topic's message.timestamp.%[3]s.max.ms",
-		timestamp, limit, side, now)
 }
 
 // HasOpenTransaction reports whether a producer has appended a batch, and no marker has followed.

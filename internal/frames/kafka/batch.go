@@ -95,6 +95,8 @@ type Checked struct {
 	largest    int   // bytes of one record with its length field
 	Keyless    bool  // one of its records has a null key
 
+	RefusedBy *RecordRules // nil unless single records have caused a refusal; see Enforce
+
 	// OwnEpoch is set by the caller if each transaction of the producer has a new epoch, so that its
 	// sequence numbers start at 0.
 	OwnEpoch bool
