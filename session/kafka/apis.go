@@ -70,6 +70,9 @@ func init() { // the handlers refer to the table
 		kmsg.DescribeUserSCRAMCredentials: {0, 0, decoded((*Session).describeCredentials)},
 		kmsg.AlterUserSCRAMCredentials:    {0, 0, decoded((*Session).alterCredentials)},
 
+		kmsg.ListConfigResources:     {0, 1, decoded((*Session).listConfigResources)},
+		kmsg.DescribeTopicPartitions: {0, 0, decoded((*Session).describeTopicPartitions)},
+
 		kmsg.DescribeACLs: {0, 3, decoded((*Session).describeACLs)},
 		kmsg.CreateACLs:   {0, 3, decoded((*Session).createACLs)},
 		kmsg.DeleteACLs:   {0, 3, decoded((*Session).deleteACLs)},

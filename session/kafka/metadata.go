@@ -47,7 +47,8 @@ func (s *Session) findTopic(name string) *broker.KafkaTopic {
 	return s.lastTopic
 }
 
-// listTopics passes the topics that the user may see to finish. Unless wanted, it lists none.
+// listTopics passes the topics that the user may see to finish, sorted by name. Unless wanted, it
+// lists none.
 func (s *Session) listTopics(wanted bool, finish func([]*broker.KafkaTopic)) {
 	if !wanted {
 		finish(nil)
@@ -202,7 +203,7 @@ func (s *Session) respondMetadata(r *kmsg.MetadataRequest, topics []*broker.Kafk
 	}, s.conn.AwaitTopology)
 }
 
-// findOrCreateTopic creates a missing topic if the user may.
+// findOrCreateTopic creates a missing topic if the user may. It uses budget only with create.
 func (s *Session) findOrCreateTopic(name string, create bool, budget *int, done func(*broker.KafkaTopic, int16)) {
 	if !validTopicName(name) {
 		done(nil, wire.InvalidTopic)

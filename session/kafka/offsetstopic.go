@@ -47,9 +47,14 @@ func (s *Session) isOffsetsTopic(id [16]byte) bool {
 	return id == offsetsTopic.UUID && s.findTopic(offsetsTopic.Name) == nil
 }
 
+// listsOffsetsTopic reports whether the user's list of all topics has the virtual topic.
+func (s *Session) listsOffsetsTopic() bool {
+	return s.findTopic(offsetsTopic.Name) == nil && s.mayUse(offsetsTopic.Name, acl.Read) && s.groups.ListsOffsetsTopic()
+}
+
 // withOffsetsTopic completes the list of all topics.
 func (s *Session) withOffsetsTopic(list []*broker.KafkaTopic) []*broker.KafkaTopic {
-	if s.findTopic(offsetsTopic.Name) == nil && s.mayUse(offsetsTopic.Name, acl.Read) && s.groups.ListsOffsetsTopic() {
+	if s.listsOffsetsTopic() {
 		return append(list, offsetsTopic)
 	}
 	return list

@@ -216,6 +216,10 @@ func samples() []kmsg.Request {
 		&kmsg.CreateDelegationTokenRequest{}, &kmsg.RenewDelegationTokenRequest{},
 		&kmsg.ExpireDelegationTokenRequest{}, &kmsg.DescribeDelegationTokenRequest{}, &kmsg.ConsumerGroupHeartbeatRequest{},
 		&kmsg.ConsumerGroupDescribeRequest{Groups: []string{"g"}},
+		&kmsg.ListConfigResourcesRequest{ResourceTypes: []int8{2, 4, 32}},
+		&kmsg.DescribeTopicPartitionsRequest{
+			Topics: []kmsg.DescribeTopicPartitionsRequestTopic{{Topic: "t"}, {Topic: "u"}}, Cursor: &kmsg.DescribeTopicPartitionsRequestCursor{Topic: "t"},
+		},
 		&kmsg.ApiVersionsRequest{ClientSoftwareName: "test"},
 		&kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"},
 		&kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00guest\x00guest")},

@@ -47,6 +47,7 @@ func TestLargeRequestsTakeSeveralTurns(t *testing.T) {
 		c.call(&kmsg.MetadataRequest{})
 		for _, r := range []kmsg.Request{
 			&metadata,
+			pageRequest(1, names...),
 			&kmsg.FetchRequest{Version: 4, Topics: []kmsg.FetchRequestTopic{{Topic: "t", Partitions: fetched}}},
 			&kmsg.ListOffsetsRequest{Version: 1, Topics: []kmsg.ListOffsetsRequestTopic{{Topic: "t", Partitions: make([]kmsg.ListOffsetsRequestTopicPartition, items)}}},
 			&kmsg.OffsetCommitRequest{Version: 2, Group: "g", Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "t", Partitions: make([]kmsg.OffsetCommitRequestTopicPartition, 4000)}}},

@@ -14,6 +14,11 @@ import (
 
 type feature = kmsg.ApiVersionsResponseSupportedFeature
 
+// afterKafka44 orders the APIs that came after release 0.4.0, so that Options.MaxFormat can hide them.
+// They only read, and do not wait for a cluster version. An earlier leader closes the connection at
+// such a request, and the client then learns that leader's versions.
+const afterKafka44 = dataformat.Kafka44 + 1
+
 // upgrades lists what is advertised only once all nodes of a cluster have a data format, oldest first.
 // Clients remember versions and features, and the next leader may be of an earlier release.
 var upgrades = []struct {
@@ -39,13 +44,16 @@ var upgrades = []struct {
 	},
 	// UIs show this level, which is 4.4-IV2, as the broker's release.
 	features: []feature{{Name: "metadata.version", MinVersion: 33, MaxVersion: 33}},
+}, {
+	format: afterKafka44,
+	before: map[kmsg.Key]int16{kmsg.ListConfigResources: -1, kmsg.DescribeTopicPartitions: -1},
 }}
 
-// format returns the last of those formats that all nodes have, or 0.
+// format returns the last of those formats that the cluster allows, or 0.
 func (s *Session) format() int {
 	switch {
 	case s.b.CheckKafka44() == nil:
-		return dataformat.Kafka44
+		return afterKafka44
 	case s.b.CheckKafka4() == nil:
 		return dataformat.Kafka4
 	}
@@ -69,7 +77,7 @@ func versions(format int) *kmsg.ApiVersionsResponse {
 		}
 	}
 	for _, u := range upgrades {
-		if format >= u.format {
+		if format >= u.format && len(u.features) > 0 {
 			r.SupportedFeatures = append(r.SupportedFeatures, u.features...)
 			r.FinalizedFeaturesEpoch = int64(u.format)
 		}

@@ -2,7 +2,9 @@ package kafkagroup
 
 import (
 	"cmp"
+	"maps"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/firemq/firemq/broker"
@@ -38,6 +40,15 @@ func (c *Coordinator) GroupSettings(id string) (own, effective GroupSettings) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.settings[id].GroupSettings, c.timing(id)
+}
+
+// ConfiguredGroups returns the groups that have their own settings, sorted by name.
+func (c *Coordinator) ConfiguredGroups() []string {
+	c.mu.Lock()
+	ids := slices.Collect(maps.Keys(c.settings))
+	c.mu.Unlock()
+	slices.Sort(ids)
+	return ids
 }
 
 // ConfigureGroup validates the settings that edit leaves, and stores them unless validateOnly is set.
