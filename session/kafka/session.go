@@ -185,7 +185,7 @@ func (s *Session) checkFrame(key kmsg.Key, size uint32) error {
 	limit := uint32(maxRequest)
 	switch {
 	case apis[key] == nil:
-		return fmt.Errorf("unsupported request with API key %d; check that the client speaks Kafka and that its TLS setting matches the listener", key)
+		return unsupportedAPI(key, size)
 	case s.state == authenticating && key != kmsg.SASLAuthenticate:
 		return fmt.Errorf("expected SaslAuthenticate, but received API key %d", key)
 	case s.state != open && beforeLogin(key):

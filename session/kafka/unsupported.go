@@ -1,6 +1,8 @@
 package kafka
 
 import (
+	"fmt"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	wire "github.com/firemq/firemq/internal/frames/kafka"
@@ -24,6 +26,17 @@ func explain(e *wire.Error, position int) (code int16, message *string) {
 		return e.Code, nil
 	}
 	return e.Fields()
+}
+
+// unsupportedAPI explains a request that is not in the table. The first bytes of another protocol can
+// have the place of a valid key, but they make a size that no Kafka client sends.
+func unsupportedAPI(key kmsg.Key, size uint32) error {
+	const minHeader = 8
+	name := key.Name()
+	if name == kmsg.NameForKey(-1) || size < minHeader || size > maxProduce {
+		return fmt.Errorf("unsupported request with API key %d; check that the client speaks Kafka and that its TLS setting matches the listener", key)
+	}
+	return fmt.Errorf("unsupported request with API key %d: FireMQ does not support %s; turn off the client's feature that sends it", key, name)
 }
 
 func (s *Session) createDelegationToken(*kmsg.CreateDelegationTokenRequest) {
