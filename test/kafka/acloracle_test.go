@@ -74,6 +74,7 @@ func aclProbes(topic, id string) []kmsg.Request {
 		&kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{id}},
 		&kmsg.WriteTxnMarkersRequest{Markers: []kmsg.WriteTxnMarkersRequestMarker{{Topics: []kmsg.WriteTxnMarkersRequestMarkerTopic{{Topic: absent, Partitions: first}}}}},
 		&kmsg.DescribeClusterRequest{EndpointType: 1, IncludeClusterAuthorizedOperations: true},
+		pageRequest(9, nil, topic), pageRequest(9, nil, absent), &kmsg.ListConfigResourcesRequest{},
 		&kmsg.DescribeLogDirsRequest{}, &kmsg.DescribeClientQuotasRequest{},
 		&kmsg.DescribeUserSCRAMCredentialsRequest{Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{{Name: absent}}},
 		kmsg.NewPtrListPartitionReassignmentsRequest(), kmsg.NewPtrElectLeadersRequest(),
@@ -177,6 +178,11 @@ func (b aclBroker) listed() map[string]bool {
 	for _, t := range call[*kmsg.MetadataResponse](b.app, &kmsg.MetadataRequest{}).Topics {
 		if slices.Contains(aclNames, *t.Topic) {
 			listed["topic "+*t.Topic] = true
+		}
+	}
+	for _, t := range call[*kmsg.DescribeTopicPartitionsResponse](b.app, pageRequest(2000, nil)).Topics {
+		if slices.Contains(aclNames, *t.Topic) {
+			listed["partitions of "+*t.Topic] = true
 		}
 	}
 	for _, g := range call[*kmsg.ListGroupsResponse](b.app, &kmsg.ListGroupsRequest{}).Groups {

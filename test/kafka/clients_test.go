@@ -36,9 +36,15 @@ func javaClient(s *scene) {
 
 // pythonClient runs the scenario of the library that the scene is named after.
 func pythonClient(s *scene) {
-	python := brokertest.Need(s, ".cache", "python-kafka", "bin", "python")
-	script := "python/" + strings.ReplaceAll(s.name, "-", "_") + "_scenario.py"
-	s.equal("output", s.run(exec.CommandContext(s.ctx, python, script, s.addr, s.name), ""), "passed\n")
+	pythonScript(strings.ReplaceAll(s.name, "-", "_") + "_scenario.py")(s)
+}
+
+// pythonScript returns a scenario that runs a script of the directory python.
+func pythonScript(name string) func(*scene) {
+	return func(s *scene) {
+		python := brokertest.Need(s, ".cache", "python-kafka", "bin", "python")
+		s.equal("output", s.run(exec.CommandContext(s.ctx, python, "python/"+name, s.addr, s.name), ""), "passed\n")
+	}
 }
 
 func kcat(s *scene) {

@@ -47,11 +47,13 @@ var goScenarios = scenarios{
 	"consumer-rebalance": consumerRebalance, "consumer-errors": consumerErrors, "consumer-static": consumerStatic,
 	"consumer-pattern": consumerPattern, "consumer-conversion": consumerConversion, "consumer-settings": consumerSettings,
 	"consumer-commit-epochs": consumerCommitEpochs, "mixed-group": mixedGroup, "mixed-static": mixedStatic, "mixed-refusals": mixedRefusals,
+	"invalid-records": invalidRecords, "partition-pages": partitionPages, "config-resources": configResources,
 }
 
 var interopScenarios = scenarios{
 	"java": javaClient, "tools": tools, "operator-tools": operatorTools, "kcat": kcat,
 	"confluent-kafka": pythonClient, "kafka-python": pythonClient,
+	"invalid-record-clients": pythonScript("invalid_records.py"), "admin-list-clients": adminListClients,
 }
 
 func TestGoClients(t *testing.T) {
