@@ -9,8 +9,8 @@ import (
 )
 
 // A response names the records that have caused the refusal of a batch (KIP-467), so that a client
-// can send the others again. The limits below keep it about as small as its request. A client takes an
-// unlisted record for valid, so a limit costs another refusal and never a valid record.
+// can send the others again. The limits below keep it about as small as its request. A client takes
+// an unlisted record for valid, so a limit costs another refusal and never a valid record.
 const (
 	// recordErrorSize is the size of a position without a reason. An uncompressed record is larger.
 	recordErrorSize = 6

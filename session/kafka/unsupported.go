@@ -28,8 +28,8 @@ func explain(e *wire.Error, position int) (code int16, message *string) {
 	return e.Fields()
 }
 
-// unsupportedAPI explains a request that is not in the table. The first bytes of another protocol can
-// have the place of a valid key, but they make a size that no Kafka client sends.
+// unsupportedAPI explains a request that is not in the table. The first bytes of another protocol
+// can have the place of a valid key, but they make a size that no Kafka client sends.
 func unsupportedAPI(key kmsg.Key, size uint32) error {
 	const minHeader = 8
 	name := key.Name()

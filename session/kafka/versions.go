@@ -14,9 +14,9 @@ import (
 
 type feature = kmsg.ApiVersionsResponseSupportedFeature
 
-// afterKafka44 orders the APIs that came after release 0.4.0, so that Options.MaxFormat can hide them.
-// They only read, and do not wait for a cluster version. An earlier leader closes the connection at
-// such a request, and the client then learns that leader's versions.
+// afterKafka44 orders the APIs that came after release 0.4.0, so that Options.MaxFormat can hide
+// them. They only read, and do not wait for a cluster version. An earlier leader closes the
+// connection at such a request, and the client then learns that leader's versions.
 const afterKafka44 = dataformat.Kafka44 + 1
 
 // upgrades lists what is advertised only once all nodes of a cluster have a data format, oldest first.

@@ -11,8 +11,8 @@ import (
 	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
 )
 
-// faultyBatch has one record for each letter: "." is valid, "k" has no key, "o" is too old, "n" is too
-// new, "b" is too new and has no key, and "l" has a value of 2,000 bytes.
+// faultyBatch has one record for each letter: "." is valid, "k" has no key, "o" is too old, "n" is
+// too new, "b" is too new and has no key, and "l" has a value of 2,000 bytes.
 func faultyBatch(codec int16, letters string) kmsg.RecordBatch {
 	day := (24 * time.Hour).Milliseconds()
 	var records []kmsg.Record
