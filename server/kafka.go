@@ -55,10 +55,8 @@ func (k *Kafka) maxFormat() int {
 	switch k.MaxVersions {
 	case "0.2.0":
 		return dataformat.Kafka4
-	case "0.3.0":
+	case "0.3.0", "0.4.0": // these releases have the same request versions
 		return dataformat.Kafka44
-	case "0.4.0":
-		return dataformat.WorkQueues
 	}
 	return dataformat.Newest
 }
