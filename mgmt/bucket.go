@@ -80,7 +80,7 @@ func takeOverBucket(r *request, input input[ops.BucketTakeOver]) error {
 }
 
 func (r *request) noBucket() error {
-	return badRequestf("continuous backup is off on %s; start the broker with --bucket", r.s.opt.Node).as(ops.NoBucket)
+	return badRequestf("continuous backup is off on %s; start the broker with --bucket", r.node()).as(ops.NoBucket)
 }
 
 // awaitBucket reports an unfinished upload as an error and not as 202, because a script may discard

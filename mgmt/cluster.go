@@ -22,7 +22,7 @@ func (s *Server) cluster() status.Cluster {
 	return status.Cluster{Leader: name, Self: name, Serving: true, Nodes: []status.Node{{
 		Name: name, Role: status.Leader, Reachable: true,
 		Resources: status.Resources{
-			Version: s.opt.Version, UptimeMillis: time.Since(s.started).Milliseconds(),
+			RabbitMQName: s.opt.RabbitMQName, Version: s.opt.Version, UptimeMillis: time.Since(s.started).Milliseconds(),
 			Memory: int64(m.Resident), MemoryLimit: int64(m.MemoryLimit), MemoryAlarm: m.MemoryAlarm,
 			DiskFree: int64(m.DiskFree), DiskFreeLimit: int64(m.DiskLimit), DiskAlarm: m.DiskAlarm,
 			InodeAlarm: m.InodeAlarm, InodesFree: m.InodesFree,
@@ -83,7 +83,7 @@ func (r *request) changeMembers(change func(ctx context.Context, name string) er
 	}
 	ctx, cancel := context.WithTimeout(r.s.ctx, membershipTimeout)
 	defer cancel()
-	if err := change(ctx, strings.TrimPrefix(r.vars["name"], nodePrefix)); err != nil {
+	if err := change(ctx, r.memberName(r.vars["name"])); err != nil {
 		return r.clusterFailure(ctx, err)
 	}
 	return r.done(false)
@@ -99,8 +99,9 @@ func transferLeadership(r *request, input input[ops.LeaderChoice]) error {
 	if err != nil {
 		return err
 	}
+	member := r.memberName(in.Node)
 	ctx := r.leaveTenure()
-	leader, err := r.s.opt.Transfer(ctx, strings.TrimPrefix(in.Node, nodePrefix))
+	leader, err := r.s.opt.Transfer(ctx, member)
 	if err != nil {
 		return r.clusterFailure(ctx, err)
 	}
@@ -145,19 +146,14 @@ func (s *Server) peers() []status.Node {
 	return slices.DeleteFunc(slices.Clone(c.Nodes), func(n status.Node) bool { return n.Name == c.Self })
 }
 
-// peer finds another member by its prefixed name.
+// peer finds another member by its full name.
 func (s *Server) peer(node string) (status.Node, bool) {
-	for _, n := range s.peers() {
-		if nodePrefix+n.Name == node {
-			return n, true
-		}
-	}
-	return status.Node{}, false
+	return status.Cluster{Nodes: s.peers()}.Find(node)
 }
 
 func (s *Server) isMember(node string) bool {
 	_, ok := s.peer(node)
-	return ok || node == s.opt.Node
+	return ok || node == s.opt.Node || node == s.node()
 }
 
 // seriesOf returns the RabbitMQ series that a node follows. Releases that report none follow the default.
@@ -165,7 +161,7 @@ func seriesOf(n *status.Node) policy.Series { return policy.SeriesOf(n.Compatibi
 
 // peerView is another member in /api/nodes. As in RabbitMQ, a stopped node has no figures.
 func peerView(n status.Node) map[string]any {
-	view := map[string]any{"name": nodePrefix + n.Name, "type": "disc", "running": n.Reachable}
+	view := map[string]any{"name": n.FullName(), "type": "disc", "running": n.Reachable}
 	if n.Reachable {
 		maps.Copy(view, map[string]any{
 			"uptime": n.UptimeMillis, "partitions": []any{}, "rabbitmq_version": seriesOf(&n).Version(),
@@ -179,20 +175,20 @@ func peerView(n status.Node) map[string]any {
 
 // vhostStates returns the state of any vhost on each member.
 func (s *Server) vhostStates() map[string]string {
-	states := map[string]string{s.opt.Node: "running"}
+	states := map[string]string{s.node(): "running"}
 	for _, n := range s.peers() {
-		if states[nodePrefix+n.Name] = "nodedown"; n.Reachable {
-			states[nodePrefix+n.Name] = "running"
+		if states[n.FullName()] = "nodedown"; n.Reachable {
+			states[n.FullName()] = "running"
 		}
 	}
 	return states
 }
 
-func (s *Server) replicas() ops.Replicas {
-	self := []string{s.opt.Node}
-	r := ops.Replicas{Leader: s.opt.Node, Members: self, Online: self}
-	if s.opt.Cluster != nil {
-		r.Members, r.Online = s.opt.Cluster.Status().Names()
+func (r *request) replicas() ops.Replicas {
+	self := []string{r.node()}
+	replicas := ops.Replicas{Leader: r.node(), Members: self, Online: self}
+	if r.s.opt.Cluster != nil {
+		replicas.Members, replicas.Online = r.nodeNames().cluster.Names()
 	}
-	return r
+	return replicas
 }

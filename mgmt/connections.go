@@ -94,15 +94,15 @@ func containerID(c *broker.ConnInfo) string {
 	return id.Str
 }
 
-// nodeOf returns the node that a client connected to, which need not be the leader.
-func (s *Server) nodeOf(c *broker.ConnInfo) string {
-	if s.opt.EntryNode == nil {
-		return s.opt.Node
+// entryNode returns the node that a client connected to, which need not be the leader.
+func (r *request) entryNode(c *broker.ConnInfo) string {
+	if r.s.opt.EntryNode == nil {
+		return r.node()
 	}
-	if entry := s.opt.EntryNode(c.Local); entry != "" {
-		return nodePrefix + entry
+	if entry := r.s.opt.EntryNode(c.Local); entry != "" {
+		return r.nodeNames().cluster.FullName(entry)
 	}
-	return s.opt.Node
+	return r.node()
 }
 
 // secure says whether that port is one of TLS.
@@ -141,7 +141,7 @@ func protocolName(p string) string {
 func (r *request) connection(w *stats.View, c *broker.ConnView, need jsonview.Parts) api.Connection {
 	n := stats.OctetsOf(c.ConnInfo)
 	shown := api.Connection{
-		Name: c.Name, Node: r.s.nodeOf(c.ConnInfo), State: string(c.State), Type: "network", Protocol: protocolName(c.Protocol),
+		Name: c.Name, Node: r.entryNode(c.ConnInfo), State: string(c.State), Type: "network", Protocol: protocolName(c.Protocol),
 		User: c.User, PerformedBy: c.User, VHost: c.VHost, ConnectedAt: c.Since, BlockedBy: c.BlockedBy,
 		Channels: c.Channels, ChannelMax: c.ChannelMax, FrameMax: c.FrameMax, Timeout: c.Heartbeat, Compression: c.Compression,
 		AuthMechanism: c.Mechanism, UserProvidedName: providedName(c.ConnInfo), ContainerID: containerID(c.ConnInfo),
@@ -225,7 +225,7 @@ func listUserConnections(r *request) error {
 	items := []api.UserConnection{}
 	for c := range r.s.opt.Broker.EachConnection() {
 		if c.User == r.vars["user"] {
-			items = append(items, api.UserConnection{Name: c.Name, VHost: c.VHost, User: c.User, Node: r.s.nodeOf(c.ConnInfo)})
+			items = append(items, api.UserConnection{Name: c.Name, VHost: c.VHost, User: c.User, Node: r.entryNode(c.ConnInfo)})
 		}
 	}
 	return plain(r, items)
@@ -289,7 +289,7 @@ func (r *request) channelList(w *stats.View, channels []broker.ChannelRef) []api
 func (r *request) channel(w *stats.View, c *broker.ChannelView, need jsonview.Parts) api.Channel {
 	shown := api.Channel{
 		Number: c.Number, VHost: c.Connection.VHost, User: c.User, PerformedBy: c.User,
-		Node: r.s.nodeOf(c.Connection), State: "running", ConsumerCount: c.Consumers,
+		Node: r.entryNode(c.Connection), State: "running", ConsumerCount: c.Consumers,
 		Confirm: c.Mode == broker.ModeConfirm, Transactional: c.Mode == broker.ModeTx,
 		PrefetchCount: c.Prefetch, GlobalPrefetchCount: c.Limit, Unacknowledged: c.Unacked, Unconfirmed: c.Unconfirmed,
 		Uncommitted: c.TxPublishes, AcksUncommitted: c.TxOps,

@@ -35,7 +35,7 @@ func listFederationLinks(onlyDown bool) handler {
 		channels := r.channelsOfLinks(links)
 		for i := range links {
 			l := &links[i]
-			l.Node = r.s.opt.Node
+			l.Node = r.node()
 			if c, exists := channels[l.LocalConnection]; exists {
 				l.LocalChannel = new(r.channel(w, new(c.View()), jsonview.AllParts))
 			}

@@ -45,7 +45,7 @@ func healthReport(r *request, input input[ops.ReportQuery]) error {
 func (s *Server) findingSource() *findings.Source {
 	source := &findings.Source{
 		Broker: s.opt.Broker, Sampler: s.sampler, Monitoring: s.opt.Monitoring,
-		Node: s.opt.Node, Version: s.opt.Version, Machine: s.machine(), Gates: s.gates(),
+		Node: s.node(), Version: s.opt.Version, Machine: s.machine(), Gates: s.gates(),
 		Suspended: s.suspended(), Storage: s.storage(), Bucket: s.bucketStatus(),
 		ServesKafka: s.servesKafka(), KafkaHub: s.kafkaHub(), KafkaVHost: s.opt.KafkaVHost,
 		KafkaPermissionPrefixes: s.opt.KafkaPermissionPrefixes, Grants: &s.grantFindings,

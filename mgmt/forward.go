@@ -148,11 +148,12 @@ func (s *Server) needsLeader(c *fasthttp.RequestCtx) bool {
 	}
 	// Tools take the leader's name from /api/overview and then ask for that node's details.
 	node := s.resolveNode(vars["node"])
-	return node != "" && c.IsGet() && node != s.opt.Node && tunnelOf(c) == nil &&
-		node == nodePrefix+s.opt.Cluster.Status().Leader
+	if node == "" || !c.IsGet() || node == s.node() || tunnelOf(c) != nil {
+		return false
+	}
+	view := s.opt.Cluster.Status()
+	return node == view.FullName(view.Leader)
 }
-
-const nodePrefix = status.NodePrefix
 
 // refusesClient reports whether the client has connected to a suspended node.
 func (s *Server) refusesClient(c *fasthttp.RequestCtx) bool {

@@ -73,10 +73,10 @@ func checkAlarms(where string, peers bool) handler {
 			}
 		}
 		m := r.s.machine()
-		add(r.s.opt.Node, m.MemoryAlarm, m.DiskAlarm)
+		add(r.node(), m.MemoryAlarm, m.DiskAlarm)
 		for _, n := range r.s.peers() {
 			if peers && n.Reachable {
-				add(nodePrefix+n.Name, n.MemoryAlarm, n.DiskAlarm)
+				add(n.FullName(), n.MemoryAlarm, n.DiskAlarm)
 			}
 		}
 		if alarms == nil {
@@ -227,7 +227,7 @@ func (s *Server) expiring(l *Listener, c *x509.Certificate) ops.ExpiringListener
 	host, port, _ := net.SplitHostPort(l.Addr.String())
 	n, _ := strconv.Atoi(port)
 	return ops.ExpiringListener{
-		Node: s.opt.Node, Protocol: l.Protocol, Interface: host, Port: n,
+		Node: s.node(), Protocol: l.Protocol, Interface: host, Port: n,
 		Expires: []string{c.NotAfter.UTC().Format(time.RFC3339)}, CAExpires: []string{},
 	}
 }

@@ -56,6 +56,9 @@ type Options struct {
 	Storage   func() Storage    // the state of the data directory; nil: not known
 	Cluster   Cluster           // nil: standalone. Otherwise see SetBroker.
 
+	// RabbitMQName, if set, replaces Node in responses. Requests may use either name.
+	RabbitMQName string
+
 	// Transfer moves the cluster's leadership to a node, or to the best one for "", and returns the
 	// new leader. It is called on any node. nil: standalone.
 	Transfer func(ctx context.Context, node string) (leader string, err error)

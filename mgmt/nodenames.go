@@ -1,21 +1,72 @@
 package mgmt
 
 import (
+	"cmp"
 	"net"
 	"strings"
+
+	"github.com/firemq/firemq/internal/cluster/status"
 )
 
-// resolveNode converts RabbitMQ's name of a member to FireMQ's, because monitoring checks derive
-// rabbit@HOST from a host name. It returns any other name unchanged.
+const nodePrefix = status.NodePrefix
+
+// node returns this node's name in responses.
+func (s *Server) node() string {
+	if s.opt.Cluster == nil || s.opt.RabbitMQName == "" {
+		return cmp.Or(s.opt.RabbitMQName, s.opt.Node)
+	}
+	view := s.opt.Cluster.Status() // it replaces a name that several members have
+	return view.FullName(view.Self)
+}
+
+// nodeNames spares a list from reading the cluster's status for each item.
+type nodeNames struct {
+	self    string
+	cluster status.Cluster // zero for a standalone broker
+}
+
+func (r *request) nodeNames() *nodeNames {
+	if r.names == nil {
+		r.names = &nodeNames{self: r.s.node()}
+		if r.s.opt.Cluster != nil {
+			r.names.cluster = r.s.opt.Cluster.Status()
+		}
+	}
+	return r.names
+}
+
+func (r *request) node() string { return r.nodeNames().self }
+
+// memberName converts a node's name in a request to the name by which the cluster knows the node.
+func (r *request) memberName(node string) string {
+	if n, ok := r.nodeNames().cluster.Find(node); ok {
+		return n.Name
+	}
+	return strings.TrimPrefix(node, nodePrefix)
+}
+
+// resolveNode converts any name of a member to the one in responses. It is lenient with RabbitMQ's
+// names, because monitoring checks derive rabbit@HOST from a host name. It returns any other name
+// unchanged.
 func (s *Server) resolveNode(name string) string {
-	if name == "" || strings.HasPrefix(name, nodePrefix) {
+	if name == "" || name == s.node() {
 		return name
 	}
-	members := []string{s.opt.Node}
-	for _, n := range s.peers() {
-		members = append(members, nodePrefix+n.Name)
+	peers := status.Cluster{Nodes: s.peers()}
+	if _, exact := peers.Find(name); !exact && !strings.HasPrefix(name, nodePrefix) {
+		members := []string{s.opt.Node}
+		for _, n := range peers.Nodes {
+			members = append(members, nodePrefix+n.Name)
+		}
+		name = findMember(name, members)
 	}
-	return findMember(name, members)
+	if n, ok := peers.Find(name); ok {
+		return n.FullName()
+	}
+	if name == s.opt.Node {
+		return s.node()
+	}
+	return name
 }
 
 // findMember expects this node first.

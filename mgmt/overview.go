@@ -60,7 +60,7 @@ func overview(r *request, _ input[ops.OverviewQuery]) error {
 		RatesMode: "basic", SampleRetention: retention, ExchangeTypes: exchangeTypes,
 		ClusterName: r.s.clusterName(), ClusterTags: map[string]any{}, NodeTags: map[string]any{},
 		ErlangVersion: runtime.Version(), ErlangFullVersion: platform(), CryptoLibVersion: cryptoVersion(),
-		ReleaseSupport: "supported", DefaultQueueType: r.s.opt.Broker.DefaultQueueType(), OpPolicyUpdating: !r.s.opt.LockOperatorPolicies, Node: r.s.opt.Node,
+		ReleaseSupport: "supported", DefaultQueueType: r.s.opt.Broker.DefaultQueueType(), OpPolicyUpdating: !r.s.opt.LockOperatorPolicies, Node: r.node(),
 	}
 	var sum stats.Lengths
 	retries := 0
@@ -136,7 +136,7 @@ func (s *Server) listeners() []api.Listener {
 		host, port, _ := net.SplitHostPort(a.String())
 		n, _ := strconv.Atoi(port)
 		list = append(list, api.Listener{
-			Node: s.opt.Node, Protocol: protocol, IPAddress: host, Port: n, TLS: secure,
+			Node: s.node(), Protocol: protocol, IPAddress: host, Port: n, TLS: secure,
 			SocketOpts: map[string]any{"backlog": 128, "nodelay": true},
 		})
 	}
@@ -165,7 +165,7 @@ func (s *Server) context() api.Context {
 		_, port, _ = net.SplitHostPort(s.addr.String())
 	}
 	return api.Context{
-		SSLOpts: []any{}, Node: s.opt.Node, Description: "FireMQ Management", Path: "/", CowboyOpts: "[{sendfile,false}]", Port: port,
+		SSLOpts: []any{}, Node: s.node(), Description: "FireMQ Management", Path: "/", CowboyOpts: "[{sendfile,false}]", Port: port,
 	}
 }
 
@@ -182,7 +182,7 @@ func (r *request) nodeOf(w *stats.View) map[string]any {
 	s := r.s
 	m := s.machine()
 	n := map[string]any{
-		"name": s.opt.Node, "type": "disc", "running": true, "being_drained": false,
+		"name": s.node(), "type": "disc", "running": true, "being_drained": false,
 		"os_pid":  strconv.Itoa(os.Getpid()),
 		"fd_used": m.FilesOpen, "fd_total": m.FilesMax, "sockets_used": s.opt.Broker.ConnectionCount(), "sockets_total": cmp.Or(m.SocketsMax, m.FilesMax),
 		"proc_used": runtime.NumGoroutine(), "proc_total": 1 << 20,
@@ -250,9 +250,9 @@ func listNodes(r *request) error {
 // thisNode refuses the name of any other node.
 func (r *request) thisNode() error {
 	if _, ok := r.s.peer(r.vars["node"]); ok {
-		return badRequestf("this is node %s; send the request to the HTTP API of %s", r.s.opt.Node, r.vars["node"])
+		return badRequestf("this is node %s; send the request to the HTTP API of %s", r.node(), r.vars["node"])
 	}
-	if r.vars["node"] != r.s.opt.Node {
+	if r.vars["node"] != r.node() {
 		return missing(ops.NodeNotFound)
 	}
 	return nil

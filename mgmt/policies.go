@@ -227,11 +227,10 @@ func (s *Server) clusterName() string {
 	if v, ok := s.opt.Broker.Globals()[clusterNameParameter]; ok && json.Unmarshal(v, &name) == nil {
 		return name
 	}
-	name = s.opt.Node
-	for _, n := range s.peers() { // the same on every member
-		name = min(name, nodePrefix+n.Name)
+	if s.opt.Cluster != nil {
+		return s.opt.Cluster.Status().DefaultName()
 	}
-	return name
+	return s.node()
 }
 
 // ensureClusterID makes the cluster's id when the listener first starts.

@@ -69,7 +69,7 @@ func (r *request) listQueues(input input[ops.QueueQuery], all []*broker.Queue) e
 	}
 	v.RLock()
 	defer v.RUnlock()
-	nodes := r.s.replicas()
+	nodes := r.replicas()
 	view := func(q **broker.Queue, need jsonview.Parts) ops.ListedQueue {
 		shown := ops.ListedQueue{Queue: r.queue(v, *q, need)}
 		if shown.Type == "quorum" || (*q).IsStream() {
@@ -86,7 +86,7 @@ func (r *request) queueBasics(q *broker.Queue, totals bool) api.QueueBasics {
 	v := q.View()
 	b := api.QueueBasics{
 		Name: v.Name, VHost: v.VHost, Type: v.Type.String(), Durable: v.Durable, AutoDelete: v.AutoDelete,
-		Exclusive: v.Exclusive, Arguments: argumentMap(v.Args), Node: r.s.opt.Node, State: queueState(q),
+		Exclusive: v.Exclusive, Arguments: argumentMap(v.Args), Node: r.node(), State: queueState(q),
 		Policy: policyName(v.User), OperatorPolicy: policyName(v.Operator), Definition: argumentMap(v.Definition),
 	}
 	if totals {
@@ -126,7 +126,7 @@ func (r *request) queue(w *stats.View, q *broker.Queue, need jsonview.Parts) api
 		capacity = 1
 	}
 	shown := api.Queue{
-		Name: q.Name(), VHost: q.VHost(), Node: r.s.opt.Node, State: queueState(q),
+		Name: q.Name(), VHost: q.VHost(), Node: r.node(), State: queueState(q),
 		Lengths:   api.Lengths{Messages: n, Ready: v.Ready, Unacknowledged: v.Unacked},
 		Consumers: v.Consumers, ConsumerCapacity: capacity, ConsumerUtilisation: capacity,
 		Memory:      stats.QueueMemory(&v.QueueCounts),
@@ -229,7 +229,7 @@ func getQueue(r *request) error {
 		d.Owner = &p
 	}
 	if d.Type == "quorum" || q.IsStream() {
-		nodes := r.s.replicas()
+		nodes := r.replicas()
 		d.Leader, d.Members, d.Online = nodes.Leader, nodes.Members, nodes.Online
 	}
 	return r.ok(d)
@@ -364,7 +364,7 @@ func (r *request) consumers(views []broker.ConsumerView) []api.Consumer {
 			Exclusive: v.Exclusive, PrefetchCount: v.Prefetch, Active: v.Active, ActivityStatus: status,
 			Arguments: argumentMap(v.Args), ConsumerTimeout: v.Timeout,
 			ChannelDetails: api.ChannelName{
-				Name: stats.ChannelName(v.Connection, v.Channel), Number: v.Channel, Node: r.s.nodeOf(v.Connection), User: v.User,
+				Name: stats.ChannelName(v.Connection, v.Channel), Number: v.Channel, Node: r.entryNode(v.Connection), User: v.User,
 				ConnectionName: v.Connection.Name, PeerHost: host, PeerPort: port,
 			},
 		}

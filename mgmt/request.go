@@ -41,6 +41,7 @@ type request struct {
 	undoStep *api.UndoStep
 
 	groupPositions map[string]stats.GroupPositions // by vhost; see includeKafkaGroups
+	names          *nodeNames                      // see nodeNames
 	auditDetails   []any                           // keys and values that the handler adds to its audit line
 
 	event         userevent.Event   // of the row; the handler can refine it, or clear its key

@@ -28,7 +28,7 @@ func (r *request) shovels() ([]api.Shovel, error) {
 	visible := r.shovelVHosts()
 	all := slices.DeleteFunc(r.s.opt.Shovels.Status(), func(s api.Shovel) bool { return !slices.Contains(visible, s.VHost) })
 	for i := range all {
-		all[i].Node = r.s.opt.Node
+		all[i].Node = r.node()
 	}
 	return all, nil
 }

@@ -61,7 +61,7 @@ func (r *request) streams() []*broker.Queue {
 // streamClient describes a connection, if the path selects it and the user may see it.
 func (r *request) streamClient(c *broker.ConnInfo, user string) (ops.StreamConnection, bool) {
 	name, one := r.vars["connection"]
-	return ops.StreamConnection{Peer: peerOf(c), User: user, Node: r.s.nodeOf(c)}, (!one || c.Name == name) && (r.seesAll() || user == r.user.Name)
+	return ops.StreamConnection{Peer: peerOf(c), User: user, Node: r.entryNode(c)}, (!one || c.Name == name) && (r.seesAll() || user == r.user.Name)
 }
 
 func listStreamConnections(r *request) error {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/internal/shell"
-	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/server/internal/rabbitconf"
 )
 
@@ -162,11 +161,4 @@ func (c *Config) checkFormation() error {
 		return fmt.Errorf("%s: %w; %s", nodes.name, err, rabbitconf.Standalone)
 	}
 	return nil
-}
-
-func (s *Server) nodeName() string {
-	if s.opt.NodeName == "" {
-		return mgmt.NodeName()
-	}
-	return "firemq@" + s.opt.NodeName
 }

@@ -74,6 +74,7 @@ func (m *member) resources() status.Resources {
 		own.Admission.Sockets, own.Admission.MaxSockets = m.s.loop.Sockets(), m.s.sockets.clients
 	}
 	own.Compatibility = m.s.opt.Compatibility.String()
+	own.RabbitMQName = m.s.rabbitMQName()
 	own.Bucket = m.s.opt.Bucket.URL
 	own.BucketError = m.s.bucket.accessFailure()
 	for _, c := range m.s.nodeCertificates() {

@@ -78,6 +78,7 @@ func (c *Config) readRabbitMQ(from *Sources) []error {
 	c.Options.Rules.NewVHosts = r.NewVHosts
 	c.Options.staticShovels = r.Shovels
 	c.Options.linkTLS = r.LinkTLS
+	c.Options.rabbitMQNode = r.Node
 	c.RabbitMQFiles, c.Warnings = r.Files, append(r.Warnings, c.Warnings...)
 	return r.Errors
 }

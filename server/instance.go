@@ -37,7 +37,7 @@ func (s *Server) brokerOptions() broker.Options {
 	o := broker.Options{
 		MonotonicTimeouts: s.opt.now == nil, Now: s.opt.now,
 
-		Node: s.nodeName(), NoSync: s.opt.NoSync, NoExtensions: s.opt.NoExtensions, Product: s.opt.Product,
+		Node: s.reportedName(), NoSync: s.opt.NoSync, NoExtensions: s.opt.NoExtensions, Product: s.opt.Product,
 		Compatibility: s.opt.Compatibility, OversizedMessages: s.opt.OversizedMessages, TransferGuard: s.opt.TransferGuard,
 		LoopbackUsers: s.opt.LoopbackUsers, Log: s.part("broker"), Codecs: codecs,
 		OnStall: s.alarms.stalled, OnGrowth: s.alarms.poke, Login: s.login, Audit: s.part(auditModule),

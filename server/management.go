@@ -14,6 +14,7 @@ import (
 // listenHTTP binds the management listener, the metrics listener and the admin socket.
 func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	o.MetricsPerObject, o.Node = s.opt.MetricsPerObject, s.nodeName()
+	o.RabbitMQName = s.rabbitMQName()
 	if !s.opt.Ephemeral {
 		o.Archive, o.Offload = s.backup, s.offloadStatus
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/internal/linkdef"
+	"github.com/firemq/firemq/internal/nodename"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -86,7 +87,8 @@ type Options struct {
 	TransferGuard broker.TransferGuard
 	// GuardOnlyTransfers lets closing a connection and importing messages drop messages by default.
 	GuardOnlyTransfers bool
-	// Product is the product name that AMQP clients and the HTTP API see; "": FireMQ.
+	// Product is the product name that AMQP clients and the HTTP API see; "": FireMQ. With
+	// RabbitMQ, they also see the node name that RabbitMQ would have.
 	Product string
 
 	// DefaultUser and DefaultPass are the first user, made when there are no users; "": guest.
@@ -141,6 +143,7 @@ type Options struct {
 
 	staticShovels map[string]*linkdef.Shovel // of RabbitMQ's configuration, by name
 	linkTLS       linkdef.TLSDefaults        // of RabbitMQ's configuration
+	rabbitMQNode  nodename.Variables         // of RabbitMQ's configuration
 	inContainer   bool                       // the data directory must be on a volume
 
 	fs vfs.FS // of the journal, a seam for tests; nil: the system's

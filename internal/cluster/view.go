@@ -288,5 +288,6 @@ func (n *Node) Status() status.Cluster {
 		s.Nodes = append(s.Nodes, node)
 	}
 	s.Starting = !n.caughtUp
+	s.CompleteNames()
 	return s
 }

@@ -5,9 +5,6 @@ import (
 	"time"
 )
 
-// NodePrefix turns a member's name into its name in RabbitMQ's API and tools.
-const NodePrefix = "firemq@"
-
 // A node counts as catching up above these numbers of log entries and bytes. A healthy follower can
 // have half of maxLagBytes in flight.
 const (
@@ -64,16 +61,6 @@ func (c Cluster) Voters() (all, reachable int) {
 			if all++; n.Reachable {
 				reachable++
 			}
-		}
-	}
-	return all, reachable
-}
-
-// Names returns the prefixed names of all members and of the reachable ones.
-func (c Cluster) Names() (all, reachable []string) {
-	for _, n := range c.Nodes {
-		if all = append(all, NodePrefix+n.Name); n.Reachable {
-			reachable = append(reachable, NodePrefix+n.Name)
 		}
 	}
 	return all, reachable

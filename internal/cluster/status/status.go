@@ -133,6 +133,8 @@ type Resources struct {
 	InodeAlarm    bool   `json:"inode_alarm"`           // DiskAlarm is raised for lack of inodes
 	InodesFree    *int64 `json:"inodes_free,omitempty"` // nil if the file system has no limit
 
+	// The node name that RabbitMQ would have. Empty unless the node presents itself as RabbitMQ.
+	RabbitMQName string `json:"rabbitmq_node,omitempty"`
 	// The RabbitMQ release series that the node follows. Empty for builds that only know 4.2.
 	Compatibility string `json:"rabbitmq_compatibility,omitempty"`
 	// The URL to which the node backs up while it leads.

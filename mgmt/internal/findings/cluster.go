@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker/policy"
-	"github.com/firemq/firemq/internal/cluster/status"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -39,7 +38,7 @@ func (d *doctor) cluster() {
 	for _, n := range c.Nodes {
 		found := func(code, summary, cause, action string, args ...any) {
 			d.find(api.Finding{
-				Code: code, Kind: "node", Name: status.NodePrefix + n.Name,
+				Code: code, Kind: "node", Name: n.FullName(),
 				Summary: summary, Cause: cause, Action: action,
 			}, args...)
 		}
@@ -119,7 +118,7 @@ func (d *doctor) cluster() {
 		}
 		if n.CertificateExpiry != 0 && n.Name != c.Self {
 			end := time.Unix(n.CertificateExpiry, 0)
-			d.certificate(status.NodePrefix+n.Name, time.Unix(n.CertificateStart, 0), end,
+			d.certificate(n.FullName(), time.Unix(n.CertificateStart, 0), end,
 				fmt.Sprintf("A certificate of that node is valid until %s. The node's metrics name it.", end.UTC().Format(time.RFC3339)))
 		}
 		if n.Drained {

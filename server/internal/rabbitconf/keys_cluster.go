@@ -35,7 +35,8 @@ var clusterRules = []rule{
 	{"autocluster.* clusterer.*", requireStaticNodes},
 	{`distribution.listener.interface distribution.listener.port_range.min distribution.listener.port_range.max
 		kernel.inet_dist_use_interface kernel.inet_dist_listen_min kernel.inet_dist_listen_max
-		RABBITMQ_NODENAME RABBITMQ_USE_LONGNAME RABBITMQ_DIST_PORT RABBITMQ_ERLANG_COOKIE`, describeNodeKey},
+		RABBITMQ_DIST_PORT RABBITMQ_ERLANG_COOKIE`, describeNodeKey},
+	{"RABBITMQ_NODENAME RABBITMQ_USE_LONGNAME", nameNode},
 	{"cluster_formation.node_type", always(Satisfied, allReplicate)},
 	{`cluster_formation.k8s.* cluster_formation.dns.* cluster_formation.aws.* cluster_formation.consul.* cluster_formation.etcd.*
 		cluster_formation.peer_discovery_k8s.* cluster_formation.peer_discovery_dns.* cluster_formation.peer_discovery_aws.*
@@ -106,6 +107,22 @@ func describeNodeKey(l *loader, _ entry) verdict {
 		return verdict{Applied, "it takes effect when the cluster forms"}
 	}
 	return verdict{Irrelevant, "it applies only to a cluster that the cluster_formation keys describe"}
+}
+
+// nameNode only warns of a value that needs a shell, because a name must not prevent the start.
+func nameNode(l *loader, e entry) verdict {
+	if product, _ := l.Own("product"); product != "RabbitMQ" {
+		return describeNodeKey(l, e)
+	}
+	if l.Env(e.key) == "" && l.script[e.key].computed {
+		return verdict{Irrelevant, "FireMQ does not run this script; set that variable in the environment"}
+	}
+	if e.key == "RABBITMQ_NODENAME" {
+		l.Node.Name = l.env(e.key)
+	} else {
+		l.Node.UseLongName = l.env(e.key)
+	}
+	return verdict{Applied, "it decides the node's name"}
 }
 
 func formFromNodes(l *loader, _ entry) verdict {

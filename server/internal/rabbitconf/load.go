@@ -15,6 +15,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/linkdef"
+	"github.com/firemq/firemq/internal/nodename"
 )
 
 // Sources tells Load where to look.
@@ -49,6 +50,7 @@ type Result struct {
 	NewVHosts []broker.VHostDefault
 	Shovels   map[string]*linkdef.Shovel // by name
 	LinkTLS   linkdef.TLSDefaults
+	Node      nodename.Variables // empty unless the product is RabbitMQ
 	Keys      []Key
 	Files     []string
 	Warnings  []string

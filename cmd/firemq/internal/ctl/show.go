@@ -334,7 +334,7 @@ func (x *ctl) memory() error {
 	for name, raw := range answer.Memory {
 		var n int64
 		if json.Unmarshal(raw, &n) == nil && n > 0 {
-			if o.ProductName != "RabbitMQ" || strings.HasPrefix(o.Node, "firemq@") {
+			if o.ProductName != "RabbitMQ" || strings.HasPrefix(o.ErlangVersion, "go") {
 				name = cmp.Or(memoryCategories[name], name)
 			}
 			uses = append(uses, use{name, n})

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/firemq/firemq/internal/nodename"
 	"github.com/firemq/firemq/server"
 )
 
@@ -41,14 +42,11 @@ func (env Env) Locate() (Paths, error) {
 		errs = append(errs, err)
 		return value
 	}
-	node := cmp.Or(variable("NODENAME"), "rabbit")
+	node := variable("NODENAME")
 	if !strings.Contains(node, "@") {
 		host, err := os.Hostname()
 		errs = append(errs, err)
-		if long := variable("USE_LONGNAME"); long != "true" && long != "1" {
-			host, _, _ = strings.Cut(host, ".")
-		}
-		node += "@" + host
+		node = nodename.Variables{Name: node, UseLongName: variable("USE_LONGNAME")}.On(host)
 	}
 	prefix := env.get("SYS_PREFIX")
 	home := cmp.Or(env.get("FIREMQ_RABBITMQ_HOME"), prefix+"/var/lib/rabbitmq")

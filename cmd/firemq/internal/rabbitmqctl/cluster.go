@@ -3,7 +3,6 @@ package rabbitmqctl
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strconv"
 
 	cluster "github.com/firemq/firemq/internal/cluster/status"
@@ -57,7 +56,7 @@ func clusterStatus(c *call) error {
 	}
 	productVersions := make(map[string]string)
 	for _, m := range view.Nodes {
-		productVersions[cluster.NodePrefix+m.Name] = m.Version
+		productVersions[m.FullName()] = m.Version
 	}
 	versions, versionLines := make(map[string]any), []string{}
 	for _, name := range running {
@@ -96,7 +95,7 @@ func (c *call) quorumRows(node string, queue object) (rows [][]any, err error) {
 		if !n.Voter() {
 			state, membership = cluster.Follower, "promotable"
 		}
-		row := []any{cluster.NodePrefix + n.Name, "noproc", membership, "", "", "", "", "", "", ""}
+		row := []any{n.FullName(), "noproc", membership, "", "", "", "", "", "", ""}
 		if l := n.Log; n.Reachable {
 			row = append(row[:1], state, membership, int(l.Last), int(l.Last), int(l.Applied), int(l.Commit),
 				int(l.Snapshot), int(view.Term), view.Version)
@@ -177,6 +176,16 @@ func awaitQuorumPlusOne(c *call) error {
 // clusteredWith reports whether the broker is in a cluster that has the named member.
 func (c *call) clusteredWith(node string) bool {
 	view, _ := c.members()
-	all, _ := view.Names()
-	return slices.Contains(all, node)
+	_, found := view.Find(node)
+	return found
+}
+
+// fullName converts any name of a node to the one that the API reports.
+func (c *call) fullName(node string) string {
+	var view cluster.Cluster
+	c.get(ops.GetCluster.At(), &view) // after an error, only the exact name matches
+	if n, found := view.Find(node); found {
+		return n.FullName()
+	}
+	return node
 }

@@ -254,7 +254,7 @@ func grow(c *call) error {
 		return err
 	case c.args[1] != "all" && c.args[1] != "even":
 		return c.badArguments(`"strategy '%s' is not recognised."`, c.args[1])
-	case c.args[0] != node && !c.clusteredWith(c.args[0]):
+	case c.fullName(c.args[0]) != node && !c.clusteredWith(c.args[0]):
 		return c.badArguments("node %s is not a member of the cluster", c.args[0])
 	}
 	c.announce("Growing all queues on %s...", c.args[0])
@@ -271,7 +271,7 @@ func shrink(c *call) error {
 	if c.clusteredWith(c.args[0]) {
 		return failed(exitUnavailable, "every node stores all queues; use 'firemq cluster remove'")
 	}
-	if c.args[0] != node {
+	if c.fullName(c.args[0]) != node {
 		return failed(exitUnavailable, "{:node_not_running, :%s}", c.args[0])
 	}
 	var queues []object
