@@ -15,7 +15,6 @@ import (
 	"github.com/firemq/firemq/internal/kafkaquota"
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/internal/misspelt"
-	"github.com/firemq/firemq/internal/queuekey"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/route"
 )
@@ -457,17 +456,7 @@ func (m *importer) readPolicy(b, value jsonobject.Object, operator bool) {
 	if p.RabbitMQSemantics() && p.LimitsClassicQueues() && m.b.Extensions() {
 		m.notes = append(m.notes, what+" has delivery-limit and, as in RabbitMQ, does not apply to classic queues")
 	}
-	if _, ok := p.Definition.Get("x-message-deduplication"); ok && m.b.LegacyDeduplication() {
-		m.warn("%s has the key x-message-deduplication, which has no effect with --legacy-deduplication; use message-deduplication", what)
-	}
-	if err := policy.CheckOffloading(nil, p.Definition, m.b.HasBucket()); err != nil {
-		m.warn("%s has a key without effect: %v", what, err)
-	}
-	for _, f := range p.Definition {
-		if reason := p.WhyUnapplied(f); reason != "" && queuekey.Named(f.Name).Feature != queuekey.Offloading {
-			m.warn("%s has a key without effect: %s (%s)", what, f.Name, reason)
-		}
-	}
+	m.warnOfPolicyKeys(what, p)
 	m.policies = append(m.policies, broker.PolicyDef{VHost: vhost, Operator: operator, Policy: p})
 }
 

@@ -127,6 +127,7 @@ func (m *importer) readQueue(b jsonobject.Object) {
 	if err := policy.CheckOffloading(d.Args, nil, m.b.HasBucket()); err != nil {
 		m.warn("queue '%s' in vhost '%s' has an argument without effect: %v", name, vhost, err)
 	}
+	m.warnOfArguments(fmt.Sprintf("queue '%s' in vhost '%s'", name, vhost), d.Args, &settings)
 	if m.rabbitMQ && (m.b.Extensions() || m.b.LegacyDeduplication()) && settings.Dedup.On && !settings.Dedup.Present {
 		m.warn("queue '%s' in vhost '%s' will also drop duplicates of acknowledged messages, unlike in RabbitMQ; "+
 			"remove x-cache-size and x-cache-ttl, or start the broker with --extensions=false and without --legacy-deduplication", name, vhost)
