@@ -71,7 +71,7 @@ func (s *Server) dispatchExpect(c *fasthttp.RequestCtx) (proceed bool) {
 
 func (s *Server) destinationOf(c *fasthttp.RequestCtx) destination {
 	s.identifyClient(c)
-	if !s.stripPrefix(c) || !s.admitsFire(c) {
+	if !s.isAddressee(c) || !s.stripPrefix(c) || !s.admitsFire(c) {
 		return destination{}
 	}
 	s.acceptOrigin(c)

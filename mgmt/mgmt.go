@@ -58,6 +58,8 @@ type Options struct {
 
 	// RabbitMQName, if set, replaces Node in responses. Requests may use either name.
 	RabbitMQName string
+	// AMQPPorts, unless nil, refuses a request whose header FireMQ-AMQP-Port names another port.
+	AMQPPorts []int
 
 	// Transfer moves the cluster's leadership to a node, or to the best one for "", and returns the
 	// new leader. It is called on any node. nil: standalone.

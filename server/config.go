@@ -459,6 +459,7 @@ func Review(from Sources) (*Config, error) {
 		}
 	}
 	if len(errs) == 0 {
+		c.findOptionalListeners()
 		c.Options.AMQPS, c.Options.Fires = c.listener(c.at("amqps")), c.listener(c.at("fires"))
 		errs = c.combinations()
 		c.warnOfUnits()

@@ -79,6 +79,7 @@ func (c *Config) readRabbitMQ(from *Sources) []error {
 	c.Options.staticShovels = r.Shovels
 	c.Options.linkTLS = r.LinkTLS
 	c.Options.rabbitMQNode = r.Node
+	c.Options.asRabbitMQServer = from.RabbitMQDir != ""
 	c.RabbitMQFiles, c.Warnings = r.Files, append(r.Warnings, c.Warnings...)
 	return r.Errors
 }

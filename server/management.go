@@ -11,7 +11,7 @@ import (
 	"github.com/firemq/firemq/session/kafka"
 )
 
-// listenHTTP binds the management listener, the metrics listener and the admin socket.
+// listenHTTP binds the management and metrics listeners. It closes o.Admin if it fails.
 func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	o.MetricsPerObject, o.Node = s.opt.MetricsPerObject, s.nodeName()
 	o.RabbitMQName = s.rabbitMQName()
@@ -69,9 +69,6 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 		}
 		o.MetricsTLSConfig, s.metricsTLSAddr = s.listenerTLS("--metrics-tls"), o.MetricsTLS.Addr()
 	}
-	if s.opt.AdminSocket && !s.opt.Ephemeral && adminsock.Supported {
-		o.Admin = s.listenAdmin()
-	}
 	addr, on := address(s.opt.HTTP)
 	if !on {
 		if o.HTTPS == nil && o.Metrics == nil && o.MetricsTLS == nil && o.Admin == nil && s.member == nil {
@@ -79,7 +76,11 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 		}
 		addr = "off"
 	}
-	if s.http, err = mgmt.Listen(addr, o); err != nil {
+	s.http, err = mgmt.Listen(addr, o)
+	if err != nil && s.leavesOff("--http", bindError("HTTP", "--http", addr, err)) {
+		s.http, err = mgmt.Listen("off", o)
+	}
+	if err != nil {
 		return bindError("HTTP", "--http", addr, err)
 	}
 	s.httpAddr = s.http.Addr()
@@ -89,6 +90,9 @@ func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 // listenAdmin returns nil if there can be no admin socket, as on a file system without sockets. That
 // is not fatal, because the HTTP listener offers the same operations.
 func (s *Server) listenAdmin() net.Listener {
+	if !s.opt.AdminSocket || s.opt.Ephemeral || !adminsock.Supported {
+		return nil
+	}
 	l, err := adminsock.Listen(s.opt.Data)
 	switch {
 	case vfs.Full(err):

@@ -146,6 +146,9 @@ type Options struct {
 	rabbitMQNode  nodename.Variables         // of RabbitMQ's configuration
 	inContainer   bool                       // the data directory must be on a volume
 
+	asRabbitMQServer  bool     // the program has the name rabbitmq-server
+	optionalListeners []string // their flags; see findOptionalListeners
+
 	fs vfs.FS // of the journal, a seam for tests; nil: the system's
 
 	now func() int64 // replaces both clocks of the broker, in ms; a seam for tests

@@ -122,6 +122,26 @@ func (s *Server) addr(flag string) net.Addr {
 	return nil
 }
 
+func (s *Server) bindClientPorts() error {
+	for i := range s.listeners {
+		p := &s.listeners[i]
+		addr, on := address(p.value)
+		if !on {
+			continue
+		}
+		bound, err := s.bind(p, addr)
+		if err == nil {
+			p.bound = bound
+			continue
+		}
+		err = bindError(p.name, p.setting(), addr, err)
+		if !s.leavesOff(p.setting(), err) {
+			return err
+		}
+	}
+	return nil
+}
+
 // bind listens for one kind of clients.
 func (s *Server) bind(l *clientPort, addr string) (net.Addr, error) {
 	ln, err := net.Listen("tcp", addr)

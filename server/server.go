@@ -9,6 +9,7 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -19,6 +20,7 @@ import (
 	amqpframes "github.com/firemq/firemq/frames/amqp"
 	fmq1frames "github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/internal/admission"
+	"github.com/firemq/firemq/internal/listeners"
 	"github.com/firemq/firemq/loop"
 	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/server/internal/authbackend"
@@ -173,13 +175,14 @@ func (s *Server) listen() error {
 	if err = s.secure(); err != nil {
 		return err
 	}
-	for i := range s.listeners {
-		p := &s.listeners[i]
-		if addr, on := address(p.value); on {
-			if p.bound, err = s.bind(p, addr); err != nil {
-				return bindError(p.name, p.setting(), addr, err)
-			}
+	// A script that has seen the AMQP port open may run a tool at once, so the socket comes first.
+	admin := s.listenAdmin()
+	err = s.bindClientPorts()
+	if err != nil {
+		if admin != nil {
+			admin.Close()
 		}
+		return err
 	}
 	ws := s.loop.WebSocket(loop.WebSocketOptions{Origins: s.opt.Origins}, func(query func(string) string) loop.Handler {
 		o := s.limits.Load().fmq1
@@ -193,7 +196,7 @@ func (s *Server) listen() error {
 	return s.listenHTTP(mgmt.Options{
 		Broker: s.Broker(), Version: s.opt.Version, Log: s.part("http"), Fire: ws, Data: data, Listeners: s.ports, Resources: s.resources,
 		Spans: s.spanStats, Network: s.network, Control: s, Storage: s.storage, MaxSockets: s.sockets.http,
-		ReserveSocket: s.loop.ReserveSocket, Admission: s.loop.Admission,
+		ReserveSocket: s.loop.ReserveSocket, Admission: s.loop.Admission, Admin: admin, AMQPPorts: s.amqpPorts(),
 	})
 }
 
@@ -329,6 +332,9 @@ func isPort(s string) bool {
 
 func bindError(name, flag, addr string, err error) error {
 	switch {
+	case errors.Is(err, syscall.EADDRINUSE) && flag != "--fire" && strings.HasSuffix(addr, ":"+listeners.Named("fire").Port):
+		return fmt.Errorf("%s port %s is in use: stop the program that listens there, or choose another port with %s; "+
+			"another FireMQ on this host uses that port unless it has FIREMQ_FIRE=off", name, addr, flag)
 	case errors.Is(err, syscall.EADDRINUSE):
 		return fmt.Errorf("%s port %s is in use: stop the program that listens there, or choose another port with %s", name, addr, flag)
 	case errors.Is(err, syscall.EACCES):

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/internal/adminsock"
+	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/server"
 	"github.com/spf13/cobra"
 )
@@ -27,7 +28,11 @@ A memory or disk alarm does not fail the check, because a restart would not reso
 			defer cancel()
 			config, err := resolveSettings(t, c.Flags())
 			if err == nil {
-				err = probeHealth(ctx, &config.Options)
+				amqpPort := ""
+				if !c.Flags().Changed("amqp") { // the flag overrides the environment's port
+					amqpPort = localAMQPPort(t)
+				}
+				err = probeHealth(ctx, &config.Options, amqpPort)
 			}
 			if err != nil {
 				// Not wrapped: a usage error would exit with 2, which Docker reserves.
@@ -43,12 +48,13 @@ A memory or disk alarm does not fail the check, because a restart would not reso
 }
 
 // probeHealth prefers the admin socket, which identifies the broker even if its ports are unknown.
-func probeHealth(ctx context.Context, o *server.Options) error {
+func probeHealth(ctx context.Context, o *server.Options, amqpPort string) error {
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}} // never a proxy
 	address := dialAddress(o.HTTP)
 	switch {
 	case !o.Ephemeral && adminsock.Reachable(ctx, o.Data):
 		client, address = adminsock.Client(o.Data), "localhost"
+		amqpPort = ""
 	case address == "":
 		address = cmp.Or(dialAddress(o.AMQP), dialAddress(o.Fire), dialAddress(o.AMQPS), dialAddress(o.Fires))
 		conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
@@ -60,6 +66,9 @@ func probeHealth(ctx context.Context, o *server.Options) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+address+"/healthz", nil)
 	if err != nil {
 		return err
+	}
+	if amqpPort != "" {
+		req.Header.Set(ops.AMQPPortHeader, amqpPort)
 	}
 	res, err := client.Do(req)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/firemq/firemq/cmd/firemq/internal/nodefiles"
 	"github.com/firemq/firemq/server"
 )
 
@@ -40,6 +41,31 @@ func localBroker(t terminal) (data, url string) {
 		return packageData, url
 	}
 	return o.Data, url
+}
+
+// nodeSelectors are the variables that tell several rabbitmq-server processes on one host apart.
+var nodeSelectors = []string{"RABBITMQ_NODE_PORT", "RABBITMQ_MNESIA_BASE", "RABBITMQ_MNESIA_DIR", "RABBITMQ_CONFIG_FILE"}
+
+// localAMQPPort returns the port of the rabbitmq-server that the environment selects, or "". The
+// default management port belongs to the process that has started first, which may be another one.
+func localAMQPPort(t terminal) string {
+	from := nodefiles.Env(t.env).Sources()
+	selects := func(variable string) bool {
+		value, _ := from.RabbitMQVariable(variable) // Resolve fails too
+		return value != ""
+	}
+	if !slices.ContainsFunc(nodeSelectors, selects) {
+		return ""
+	}
+	config, err := server.Resolve(*from)
+	if err != nil {
+		return "" // as in localBroker
+	}
+	_, port := splitListener(config.Options.AMQP)
+	if port == "0" {
+		return ""
+	}
+	return port
 }
 
 // splitListener splits the value of a listener setting. The port is "" if the listener is off.

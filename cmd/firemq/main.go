@@ -116,7 +116,11 @@ func newRoot(t terminal) *cobra.Command {
 	root.SetErr(t.err)
 	root.SilenceErrors = true
 	root.SilenceUsage = true
-	remote := ctl.Process{In: t.in, Out: t.out, Err: t.err, Env: t.env, LocalBroker: func() (string, string) { return localBroker(t) }}
+	remote := ctl.Process{
+		In: t.in, Out: t.out, Err: t.err, Env: t.env,
+		LocalBroker:   func() (string, string) { return localBroker(t) },
+		LocalAMQPPort: func() string { return localAMQPPort(t) },
+	}
 	cluster := ctl.NewCluster(remote)
 	cluster.AddCommand(newClusterInit(t), newClusterRecover(t), newClusterLocal(t), newCheckScaleDown(t))
 	root.AddCommand(newInit(t), newConfig(t), newPub(t), newSub(t), ctl.New(remote), cluster, newBench(t), newDoctor(t), newRepair(t), newRestore(t), newBucket(t), ctl.NewMigrate(remote), newHealth(t), newVersion(t))

@@ -29,10 +29,15 @@ func runTool(ctx context.Context, t terminal, name string, args []string) int {
 	ctx, stop := interruptible(ctx)
 	defer stop()
 	data, url := localBroker(t)
+	port := localAMQPPort(t)
 	if name == rabbitmqadmin.Name {
-		return rabbitmqadmin.Run(ctx, rabbitmqadmin.Terminal{In: t.in, Out: t.out, Err: t.err, Env: t.env, Version: server.Version, Data: data, URL: url}, args)
+		return rabbitmqadmin.Run(ctx, rabbitmqadmin.Terminal{
+			In: t.in, Out: t.out, Err: t.err, Env: t.env, Version: server.Version, Data: data, URL: url, AMQPPort: port,
+		}, args)
 	}
-	return rabbitmqctl.Run(ctx, rabbitmqctl.Terminal{In: t.in, Out: t.out, Err: t.err, Env: t.env, Version: server.Version, Data: data, URL: url}, name, args)
+	return rabbitmqctl.Run(ctx, rabbitmqctl.Terminal{
+		In: t.in, Out: t.out, Err: t.err, Env: t.env, Version: server.Version, Data: data, URL: url, AMQPPort: port,
+	}, name, args)
 }
 
 // newTools are the tools for the help; run carries them out before cobra sees their line.

@@ -18,6 +18,7 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/internal/adminsock"
+	"github.com/firemq/firemq/internal/ops"
 )
 
 // Client addresses one broker. It is safe for concurrent use unless Guessed is set.
@@ -31,6 +32,8 @@ type Client struct {
 	Data string
 	// Guessed means that the user has not chosen URL. Credentials are then sent only if it is FireMQ's.
 	Guessed bool
+	// AMQPPort, if set, identifies the intended broker. Another rabbitmq-server at URL counts as unreachable.
+	AMQPPort string
 }
 
 // Request is one call of the API.
@@ -87,9 +90,16 @@ func (c *Client) Send(ctx context.Context, r Request) (*http.Response, error) {
 	if !local || r.Login {
 		request.SetBasicAuth(c.User, c.Password)
 	}
+	if !local && c.AMQPPort != "" {
+		request.Header.Set(ops.AMQPPortHeader, c.AMQPPort)
+	}
 	response, err := client.Do(request)
 	if wrapped, ok := errors.AsType[*url.Error](err); ok {
 		return nil, &Unreachable{Socket: local, Err: wrapped.Err} // Do returns no other type
+	}
+	if response.StatusCode == http.StatusMisdirectedRequest && c.AMQPPort != "" {
+		response.Body.Close()
+		return nil, &Unreachable{Err: fmt.Errorf("it belongs to another broker than the one with the AMQP port %s", c.AMQPPort)}
 	}
 	if response.StatusCode >= http.StatusMultipleChoices {
 		return nil, readRefusal(response)

@@ -3,6 +3,10 @@ package ops
 // ErrorHeader has the Code of every response of the API with a status of 400 or above.
 const ErrorHeader = "FireMQ-Error"
 
+// AMQPPortHeader in a request identifies the intended broker among several on one host. Another
+// rabbitmq-server responds with the status 421.
+const AMQPPortHeader = "FireMQ-AMQP-Port"
+
 // Code identifies an error for programs, and never changes. It is independent of the status, which
 // follows RabbitMQ: a missing user causes 404 on one path and 400 on another.
 type Code string

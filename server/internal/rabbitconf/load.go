@@ -274,6 +274,10 @@ func (l *loader) readPlugins() {
 		l.warn("%s: ALL is ignored: list the plugins by name", variable)
 	}
 	file := l.find(variable+"_FILE", "enabled_plugins")
+	if file == "" && l.Dir != "" {
+		// As in RabbitMQ, a named file that is missing enables no plugin. The command firemq keeps its defaults.
+		l.pluginList = l.env(variable + "_FILE")
+	}
 	text, ok := l.read(file)
 	if !ok {
 		return

@@ -249,6 +249,9 @@ func (x *ctl) connect() (*apiclient.Client, error) {
 		c.Data, c.Guessed = data, true
 		address = cmp.Or(local, address)
 	}
+	if !changed("url") {
+		c.AMQPPort = x.t.localAMQPPort()
+	}
 	x.base, err = url.Parse(address)
 	if err != nil || x.base.Host == "" || x.base.Scheme != "http" && x.base.Scheme != "https" {
 		return nil, usagef("invalid --url %s: use http://HOST:15672", x.url)

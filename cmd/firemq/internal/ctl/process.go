@@ -15,16 +15,21 @@ type Process struct {
 	// LocalBroker returns the data directory and the HTTP URL in the local configuration. Either may
 	// be empty.
 	LocalBroker func() (data, url string)
+	// LocalAMQPPort returns apiclient.Client.AMQPPort for a URL that the user has not chosen.
+	LocalAMQPPort func() string
 }
 
 type terminal struct {
-	in          io.Reader
-	out, err    io.Writer
-	env         func(string) (string, bool)
-	localBroker func() (data, url string)
+	in            io.Reader
+	out, err      io.Writer
+	env           func(string) (string, bool)
+	localBroker   func() (data, url string)
+	localAMQPPort func() string
 }
 
-func newCtl(p Process) *ctl { return &ctl{t: terminal{p.In, p.Out, p.Err, p.Env, p.LocalBroker}} }
+func newCtl(p Process) *ctl {
+	return &ctl{t: terminal{p.In, p.Out, p.Err, p.Env, p.LocalBroker, p.LocalAMQPPort}}
+}
 
 func usagef(format string, args ...any) error { return cli.Usagef(format, args...) }
 

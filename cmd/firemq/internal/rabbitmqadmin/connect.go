@@ -54,6 +54,7 @@ func (s *session) connect() error {
 		s.client.URL = strings.TrimSuffix(s.getenv("FIREMQ_HTTP_URL"), "/")
 	default:
 		s.client.URL, s.client.Guessed = cmp.Or(s.URL, "http://"+address), true
+		s.client.AMQPPort = s.AMQPPort
 		if user+password == "" {
 			s.client.Data = s.Data
 		}

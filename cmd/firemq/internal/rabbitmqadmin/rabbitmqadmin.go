@@ -28,6 +28,8 @@ type Terminal struct {
 
 	// Data and URL locate the local broker: the directory of its admin socket, and its HTTP listener.
 	Data, URL string
+	// AMQPPort identifies the local broker, unless the user has chosen a URL.
+	AMQPPort string
 
 	hints io.Writer // for undo commands
 }

@@ -17,8 +17,8 @@ import (
 
 const pluginsVariable = "RABBITMQ_ENABLED_PLUGINS"
 
-// defaultPlugins stand for a missing file. A new file starts with them, because a list without them
-// would close the management API and the metrics.
+// defaultPlugins stand for a missing file that no variable names. A new file starts with them, because
+// a list without them would close the management API and the metrics.
 var defaultPlugins = []string{"rabbitmq_management", "rabbitmq_prometheus"}
 
 // pluginFile is the enabled_plugins file that rabbitmq-server reads.

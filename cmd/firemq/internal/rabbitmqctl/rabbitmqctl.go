@@ -62,6 +62,8 @@ type Terminal struct {
 	// Data and URL locate the local broker: the directory of its admin socket, and its HTTP listener.
 	// They apply only if the environment names no URL and no credentials.
 	Data, URL string
+	// AMQPPort identifies the local broker, unless the user has chosen a URL.
+	AMQPPort string
 
 	hints io.Writer // for undo commands
 }
@@ -122,6 +124,9 @@ func Run(ctx context.Context, t Terminal, tool string, line []string) int {
 	c.implicit = env("FIREMQ_USER", "") == "" && env("FIREMQ_PASS", "") == ""
 	if c.implicit && env("FIREMQ_HTTP_URL", "") == "" {
 		c.api = apiclient.Client{URL: cmp.Or(t.URL, c.api.URL), Data: t.Data, Guessed: true}
+	}
+	if env("FIREMQ_HTTP_URL", "") == "" {
+		c.api.AMQPPort = t.AMQPPort
 	}
 	if err == nil {
 		limit := defaultTimeout
