@@ -12,6 +12,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/firemq/firemq/mgmt"
 )
 
 // deployment is a broker process, and the environment that its operator's commands share with it.
@@ -207,4 +209,17 @@ func TestOperatorCommands(t *testing.T) {
 	d.expect("ctl list queues -A --sort depth", 0, `^VHOST.*\nv +z .*\n/ +a `)
 	d.expect("ctl purge z --vhost v", 0, "1501 messages removed")
 	d.expect("ctl memory", 0, `^[^_]*exchanges and bindings[^_]*$`)
+}
+
+func TestToolsAcceptBothNodeNames(t *testing.T) {
+	d := newDeployment(t)
+	d.env["FIREMQ_PRODUCT"], d.env["RABBITMQ_NODENAME"] = "RabbitMQ", "hare@mq1"
+	d.launch("rabbitmq-server")
+	d.expect("config check", 0, "RABBITMQ_NODENAME +applied")
+	d.expect("rabbitmqctl cluster_status", 0, `Running Nodes\s+hare@mq1\n`)
+	for _, name := range []string{"hare@mq1", mgmt.NodeName()} {
+		d.expect("rabbitmq-queues grow "+name+" all", 0, "Growing")
+	}
+	d.expect("rabbitmq-queues grow hare@mq2 all", 64, "not a member")
+	d.expect("ctl memory", 0, "program code") // FireMQ's category, which RabbitMQ calls code
 }
