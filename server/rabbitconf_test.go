@@ -179,7 +179,8 @@ func TestOnlyCloseKeysAreSuggested(t *testing.T) {
 func TestFileVariantsGiveTheSameOptions(t *testing.T) {
 	const conf = "heartbeat = 30\ndefault_vhost = 'a b'\nvm_memory_high_watermark.absolute = '2Gi'\n"
 	const toml = "limits.heartbeat = 30\nusers.default_vhost = 'a b'\nlimits.memory = '2048Mi'\n"
-	want := mustResolve(t, Sources{}).Options
+	empty := t.TempDir() // both variants run as rabbitmq-server
+	want := mustResolve(t, Sources{RabbitMQDir: empty}).Options
 	want.Heartbeat, want.DefaultVHost, want.MemoryLimit = 30*time.Second, "a b", MemoryLimit{Bytes: 2 << 30}
 	for _, bom := range []string{"", "\uFEFF"} {
 		for _, r := range [][2]string{
@@ -187,7 +188,7 @@ func TestFileVariantsGiveTheSameOptions(t *testing.T) {
 		} {
 			for _, from := range []Sources{
 				{RabbitMQDir: etc(t, "rabbitmq.conf", bom+strings.ReplaceAll(conf, r[0], r[1]))},
-				{File: settingsFile(t, bom+strings.ReplaceAll(toml, r[0], r[1]))},
+				{RabbitMQDir: empty, File: settingsFile(t, bom+strings.ReplaceAll(toml, r[0], r[1]))},
 			} {
 				if got := mustResolve(t, from).Options; !reflect.DeepEqual(got, want) {
 					t.Errorf("%q: %+v", r, got)

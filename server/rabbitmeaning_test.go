@@ -254,8 +254,11 @@ func TestFilesBesideANamedFileAreNotSkippedSilently(t *testing.T) {
 
 // The key in the file has another port, so the error must name the flag of the listener in conflict.
 func TestConflictWithADerivedListenerNamesItsFlag(t *testing.T) {
-	_, err := Resolve(Sources{RabbitMQDir: etc(t, "rabbitmq.conf", "listeners.tcp.1 = 127.0.0.1:5672"), Flags: map[string]string{"amqp": "127.0.0.1:5673"}})
+	dir, flags := etc(t, "rabbitmq.conf", "listeners.tcp.1 = 127.0.0.1:5672"), map[string]string{"amqp": "127.0.0.1:5673"}
+	_, err := Resolve(Sources{Env: environment("RABBITMQ_CONFIG_FILE", dir+"/rabbitmq.conf"), Flags: flags})
 	if err == nil || !strings.HasPrefix(err.Error(), `--fire "127.0.0.1:5673", whose host is that of `) {
 		t.Errorf("got %v", err)
 	}
+	// For rabbitmq-server, that listener is optional.
+	wantSettings(t, mustResolve(t, Sources{RabbitMQDir: dir, Flags: flags}), "fire=off")
 }
