@@ -223,14 +223,33 @@ const (
 
 // clusterName is what operators call the broker.
 func (s *Server) clusterName() string {
-	var name string
-	if v, ok := s.opt.Broker.Globals()[clusterNameParameter]; ok && json.Unmarshal(v, &name) == nil {
+	if name, stored := s.storedClusterName(); stored {
 		return name
 	}
 	if s.opt.Cluster != nil {
 		return s.opt.Cluster.Status().DefaultName()
 	}
 	return s.node()
+}
+
+func (s *Server) storedClusterName() (name string, stored bool) {
+	v, stored := s.opt.Broker.Globals()[clusterNameParameter]
+	stored = stored && json.Unmarshal(v, &name) == nil
+	return name, stored
+}
+
+// clusterLabel is the cluster's name in metrics. Unlike clusterName, it does not depend on the product,
+// because alert routes and silences match it.
+func (s *Server) clusterLabel() string {
+	name, stored := s.storedClusterName()
+	if stored {
+		return name
+	}
+	name = s.opt.Node
+	for _, n := range s.peers() { // the same on every member
+		name = min(name, nodePrefix+n.Name)
+	}
+	return name
 }
 
 // ensureClusterID makes the cluster's id when the listener first starts.

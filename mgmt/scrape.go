@@ -129,8 +129,8 @@ func (a *scrape) Read([]byte) (int, error) { panic("BUG: mgmt: a scrape is not r
 func (a *scrape) WriteTo(w io.Writer) (int64, error) {
 	s, o := a.s, &a.s.opt
 	source := metrics.Source{
-		Broker: o.Broker, Node: s.node(), Version: o.Version, RabbitMQVersion: s.compatibleVersion(), Started: s.started,
-		ClusterName: s.clusterName(), ClusterID: s.clusterID(), Machine: s.machine(), Spans: o.Spans, Network: o.Network,
+		Broker: o.Broker, Node: o.Node, Version: o.Version, RabbitMQVersion: s.compatibleVersion(), Started: s.started,
+		ClusterName: s.clusterLabel(), ClusterID: s.clusterID(), Machine: s.machine(), Spans: o.Spans, Network: o.Network,
 		Gates:   s.gates,
 		Cluster: s.cluster(), Shovels: o.Shovels.Status(), FederationLinks: o.Shovels.FederationLinks(), MQTT: o.MQTT, Monitoring: o.Monitoring,
 		KafkaHub: s.kafkaHub(), GroupPositions: &s.groupPositions, Bucket: s.bucketStatus(), Findings: s.findings.counts,
