@@ -102,6 +102,9 @@ func (in *instance) snapshot() (*backup.Snapshot, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), erasureTimeout)
 	defer cancel()
 	in.broker.EraseRemoved(ctx)
+	// An earlier release cannot replay the record of a policy key that it lacks, even if the policy
+	// has been deleted since. Current definitions spare it the replay.
+	in.saver.flush(ctx)
 	if in.term != nil {
 		if err := in.dir.UpgradeFormat(); err != nil {
 			return nil, err

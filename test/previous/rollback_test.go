@@ -17,7 +17,7 @@ import (
 
 // rollbacks has a test for each row of the manual's table, by its first two cells.
 var rollbacks = map[string]func(*rollback){
-	"0.4.0 | A standalone broker":                 func(r *rollback) { r.inPlace(r.useEveryFormat) },
+	"0.4.0 | A standalone broker":                 func(r *rollback) { r.inPlace(r.useEveryFeature) },
 	"0.4.0 | A cluster up to version 12":          func(r *rollback) { r.nodeByNode(r.useEveryFormat) },
 	"0.4.0 | A cluster with a later version":      (*rollback).fromNewBackup,
 	"0.3.0 | A standalone broker up to format 12": func(r *rollback) { r.inPlace(r.useACLs) },
@@ -103,10 +103,7 @@ func (r *rollback) fromNewBackup() {
 	t := r.t
 	cluster := r.upgradedCluster()
 	leader := cluster.Leader(t)
-	r.useEveryFormat(leader)
-	r.put(leader, "/api/policies/%2F/early", `{"pattern":"^classic$","definition":{"deliver-early":true}}`)
-	r.publishToAll(leader)
-	leader.API.Call(t, "DELETE", "/api/policies/%2F/early", nil)
+	r.useEveryFeature(leader)
 	archive := filepath.Join(t.TempDir(), "backup.tar")
 	r.run(brokertest.Binary(t), "ctl", "backup", archive, "--url", leader.HTTPURL)
 
@@ -193,6 +190,14 @@ func (r *rollback) useEveryFormat(b *brokertest.Broker) {
 	r.publish(b, "purged", nil)
 	b.API.Call(r.t, "DELETE", "/api/queues/%2F/purged/contents", nil)
 	delete(r.sent, "purged")
+}
+
+// useEveryFeature also uses the policy key that 0.4.0 lacks, and removes it as the manual says.
+func (r *rollback) useEveryFeature(b *brokertest.Broker) {
+	r.useEveryFormat(b)
+	r.put(b, "/api/policies/%2F/early", `{"pattern":"^classic$","definition":{"deliver-early":true}}`)
+	r.publishToAll(b)
+	b.API.Call(r.t, "DELETE", "/api/policies/%2F/early", nil)
 }
 
 func (r *rollback) publishToAll(b *brokertest.Broker) {
