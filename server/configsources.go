@@ -75,6 +75,9 @@ func (c *Config) readRabbitMQ(from *Sources) []error {
 	for _, k := range r.Keys {
 		c.RabbitMQKeys = append(c.RabbitMQKeys, RabbitMQKey{k.Name, k.Place, k.Class.String(), k.Note})
 	}
+	// RabbitMQ then ignores even default_user. FireMQ's own settings still ask for the user.
+	ownUser := max(c.values[c.at("default-user")].source, c.values[c.at("default-pass")].source) > byRabbitMQ
+	c.Options.noDefaultUser = r.Settings["import"].Text != "" && !ownUser
 	c.Options.Rules.NewVHosts = r.NewVHosts
 	c.Options.staticShovels = r.Shovels
 	c.Options.linkTLS = r.LinkTLS

@@ -46,6 +46,37 @@ func (s *Server) setClusterName(b *broker.Broker) {
 	}
 }
 
+// provisionUser creates the default user on a broker that needs it.
+func (s *Server) provisionUser(in *instance, fresh, imported bool) error {
+	users, name := in.broker.Users(), s.opt.DefaultUser
+	_, exists := users.User(name)
+	empty := len(users.Users()) == 0
+	switch {
+	case exists || !fresh && !empty:
+		return nil
+	case imported && !empty: // imported users replace it, unlike those of Rules.NewVHosts
+		s.log.Info("default user not created, because the imported definitions have users", "user", name)
+		return nil
+	case s.opt.noDefaultUser:
+		if imported {
+			s.log.Warn("default user not created, because RabbitMQ's configuration names definitions to load; "+
+				"they have no user, so add one there or with firemq ctl add-user", "user", name)
+		}
+		return nil
+	}
+	const notice = "the definitions have no user, so the default user was created"
+	if !fresh {
+		s.log.Warn(notice, "user", name)
+	}
+	if in.dir != nil && in.recovery.Queues > 0 {
+		in.dir.Notices = append(in.dir.Notices, notice)
+	}
+	if err := s.createDefaultUser(in.broker); err != nil {
+		return fmt.Errorf("create user '%s': %w", name, err)
+	}
+	return nil
+}
+
 func (s *Server) createDefaultUser(b *broker.Broker) error {
 	o, users := &s.opt, b.Users()
 	tags := o.DefaultTags

@@ -3,7 +3,6 @@ package server
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"sync"
 	"sync/atomic"
 
@@ -120,19 +119,8 @@ func (s *Server) provision(in *instance, imports bool, failed <-chan struct{}) e
 	if s.opt.Kafka.enabled() {
 		b.StoreKafkaClusterID(fresh)
 	}
-	// The users of Rules.NewVHosts do not replace the default user, but imported ones do.
-	_, exists := b.Users().User(s.opt.DefaultUser)
-	if len(b.Users().Users()) == 0 || fresh && !exists && (!imports || s.opt.Import == "") {
-		if dir != nil && in.recovery.Queues > 0 {
-			const notice = "the definitions have no user, so the default user was created"
-			s.log.Warn(notice, "user", s.opt.DefaultUser)
-			dir.Notices = append(dir.Notices, notice)
-		}
-		if err := s.createDefaultUser(b); err != nil {
-			return fmt.Errorf("create user '%s': %w", s.opt.DefaultUser, err)
-		}
-	} else if fresh && !exists {
-		s.log.Info("default user not created, because the imported definitions have users", "user", s.opt.DefaultUser)
+	if err := s.provisionUser(in, fresh, imports && s.opt.Import != ""); err != nil {
+		return err
 	}
 	if dir == nil || !dir.Unsaved {
 		return nil

@@ -145,6 +145,7 @@ type Options struct {
 	linkTLS       linkdef.TLSDefaults        // of RabbitMQ's configuration
 	rabbitMQNode  nodename.Variables         // of RabbitMQ's configuration
 	inContainer   bool                       // the data directory must be on a volume
+	noDefaultUser bool                       // RabbitMQ's configuration names definitions to load
 
 	asRabbitMQServer  bool     // the program has the name rabbitmq-server
 	optionalListeners []string // their flags; see findOptionalListeners
