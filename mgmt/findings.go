@@ -2,6 +2,7 @@ package mgmt
 
 import (
 	"iter"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -49,6 +50,7 @@ func (s *Server) findingSource() *findings.Source {
 		Suspended: s.suspended(), Storage: s.storage(), Bucket: s.bucketStatus(),
 		ServesKafka: s.servesKafka(), KafkaHub: s.kafkaHub(), KafkaVHost: s.opt.KafkaVHost,
 		KafkaPermissionPrefixes: s.opt.KafkaPermissionPrefixes, Grants: &s.grantFindings,
+		Reachable: s.isReachable(), Passwords: &s.passwordFindings,
 	}
 	if s.opt.Resources != nil {
 		r := s.opt.Resources()
@@ -112,6 +114,15 @@ func (s *Server) gates() (list []metrics.Gate) {
 
 // sockets returns the descriptors that count against MaxSockets.
 func (r Resources) sockets() int { return r.Connections - r.Socketless }
+
+// isReachable reports whether a client on another host can attempt a login. A trusted proxy can
+// forward such a client to a loopback address.
+func (s *Server) isReachable() bool {
+	return len(s.opt.Proxies) > 0 || slices.ContainsFunc(s.listeners(), func(l api.Listener) bool {
+		ip, err := netip.ParseAddr(l.IPAddress)
+		return err == nil && !ip.IsLoopback() && !strings.HasSuffix(l.Protocol, "/prometheus")
+	})
+}
 
 func (s *Server) servesKafka() bool {
 	return slices.ContainsFunc(s.listeners(), func(l api.Listener) bool { return strings.HasPrefix(l.Protocol, "kafka") })

@@ -192,8 +192,9 @@ type Server struct {
 	sampler  *stats.Sampler
 	findings *findingCounter
 
-	grantFindings  findings.GrantCache
-	groupPositions stats.PositionCache
+	grantFindings    findings.GrantCache
+	passwordFindings findings.PasswordCache
+	groupPositions   stats.PositionCache
 
 	checkingPolicy sync.Mutex // held from the check of a policy change against Denies to its end
 }

@@ -25,7 +25,7 @@ var scenarios = map[string]func(*rig){
 	"kafka": kafka, "limits": limits, "storage": storage, "bucket": bucket, "cluster": cluster,
 	"trash": droppedToTrash, "full queue": fullQueue, "full exchange": fullExchange, "long stream": longStream,
 	"open segment": openSegment, "small queues": smallQueues, "owner limits": ownerLimits,
-	"blocked group": blockedGroup,
+	"blocked group": blockedGroup, "default password": defaultPassword,
 }
 
 func TestEveryFixWorks(t *testing.T) {
@@ -52,6 +52,14 @@ func pausedQueue(r *rig) {
 	r.shell(`firemq ctl pause-queue --vhost "$1" -- "$2"`, vhost, name)
 	r.resolve("queue-paused")
 	r.contains(r.follow("messages-without-consumer"), "payload")
+}
+
+// The broker listens on loopback, so only a trusted proxy makes it reachable.
+func defaultPassword(r *rig) {
+	r.start(brokertest.Options{Flags: []string{"--trusted-proxies", "127.0.0.1"}})
+	r.put(object{"password": "guest", "tags": "monitoring"}, "users", name)
+	r.contains(r.shell("firemq ctl diagnose"), "WARNING  user "+name+": Remote clients can log in")
+	r.resolve("default-password", "hunter2")
 }
 
 func blockedGroup(r *rig) {

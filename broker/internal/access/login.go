@@ -107,6 +107,13 @@ func (a *Authenticator) chain() *auth.Chain {
 	return c
 }
 
+// AcceptsRemotePassword reports whether a stored user's password is valid from another host.
+func (a *Authenticator) AcceptsRemotePassword(name string) bool {
+	isStore := func(l auth.Link) bool { return l.Authn.Name == auth.Internal }
+	asksStore := slices.ContainsFunc(a.chain().Links, isStore) || slices.ContainsFunc(a.opt.APIChain, isStore)
+	return asksStore && a.users.LoopbackOnly(name, nil) == nil
+}
+
 // AllowsMechanism reports whether a SASL mechanism is enabled.
 func (a *Authenticator) AllowsMechanism(name string) bool {
 	return a.opt.Mechanisms == nil || slices.Contains(a.opt.Mechanisms, name)

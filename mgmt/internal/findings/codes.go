@@ -59,6 +59,7 @@ var severities = map[string]string{
 	"dead-letter-exchange-missing":       api.Warning,
 	"dead-letters-retained":              api.Warning,
 	"dead-letters-unroutable":            api.Warning,
+	"default-password":                   api.Warning,
 	"definitions-near-limit":             api.Warning,
 	"definitions-restored":               api.Warning,
 	"delayed-messages-blocked":           api.Warning,

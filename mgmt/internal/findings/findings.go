@@ -42,6 +42,8 @@ type Source struct {
 	Connections     int
 	MaxConnections  int // 0: no limit
 	FailingBackends []string
+	Reachable       bool           // another host can reach a listener that takes logins
+	Passwords       *PasswordCache // lives as long as Broker; required with Reachable
 	Storage         Storage
 	Bucket          api.BucketStatus
 	Cluster         *status.Cluster // nil: standalone
@@ -83,11 +85,12 @@ func (s *Source) Report(r *Reader, patience time.Duration, now time.Time) ops.Re
 	d.kafkaTransactions(r)
 	d.kafkaLag(r)
 	d.droppedToTrash(r.Trash)
+	d.defaultPasswords()
 	return d.report(r.VHosts)
 }
 
-// Count omits the findings about links, Kafka groups, transactions, the trash and permissions, which
-// depend on the user who asks. None of those is critical.
+// Count omits the findings about links, Kafka groups, transactions, the trash, permissions and
+// passwords, which depend on the user who asks. None of those is critical.
 func (s *Source) Count(now time.Time) []metrics.FindingCount {
 	d := &doctor{Source: s, patience: patience, now: now}
 	d.examine(s.Broker.VHosts())

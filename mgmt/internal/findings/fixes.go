@@ -22,6 +22,7 @@ var (
 	bucketStatus      = firemq("ctl bucket status")
 	bucketStatusJSON  = firemq("ctl bucket status --json")
 	takeOver          = firemq("ctl bucket take-over")
+	changePassword    = firemq("ctl change-password")
 	closeConnection   = firemq("ctl close-connection")
 	groupDeadLetters  = firemq("ctl dead-letters")
 	declareQueue      = firemq("ctl declare-queue")
