@@ -17,7 +17,8 @@ import (
 // afterwards. No lock is held for its exported methods.
 
 // PreviewArrival forecasts how a queue would treat the messages, after the policy update that r has
-// stopped. A missing queue is taken to have args, unless there are none.
+// stopped. A missing queue is taken to have args, unless there are none. The caller adds
+// where the broker keeps its data.
 func (b *Broker) PreviewArrival(r *Review, a moves.Arrival, args table.Table) moves.Forecast {
 	future := b.futureVHost(a.VHost, r.update)
 	q, exists := b.Queue(a.VHost, a.Queue)
@@ -34,6 +35,9 @@ func (b *Broker) PreviewArrival(r *Review, a moves.Arrival, args table.Table) mo
 		Room: a.Messages, Rejects: s.Config.Overflow == queue.RejectPublish, Alarm: b.Alarmed(),
 		MessageTTL: s.Config.MessageTTL, Expires: s.Config.Expires,
 		DeadLetters: s.DeadLetterExchange != nil, Deduplicates: s.Dedup.On,
+	}
+	if exists {
+		f.Storage = &moves.Storage{NonDurable: !q.declared, Exclusive: q.exclusive, AutoDelete: q.autoDelete}
 	}
 	// An import can add routes, so today's say nothing about the time after it.
 	if f.DeadLetters && f.MessageTTL != queue.None && r.update == nil {

@@ -1,6 +1,7 @@
 package mgmt
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/valyala/fasthttp"
@@ -114,13 +115,18 @@ func checkMoves(r *request, input input[moves.Question]) error {
 			return badRequestf("invalid definitions: %v", err)
 		}
 	}
+	notOnVolume := r.s.storage().NotPersistent
 	forecasts := []moves.Forecast{}
 	for _, a := range body.Arrivals {
 		args, err := jsonobject.Object{"arguments": a.Arguments}.Table("arguments")
 		if err != nil || a.Messages < 0 || a.Bytes < moves.None {
 			return badRequestf("the arrival for queue '%s' has invalid arguments or a negative count", a.Queue)
 		}
-		forecasts = append(forecasts, b.PreviewArrival(review, a, args))
+		f := b.PreviewArrival(review, a, args)
+		f.Storage = cmp.Or(f.Storage, new(moves.Storage))
+		f.Storage.InMemory = r.s.opt.Data == ""
+		f.Storage.NotOnVolume = notOnVolume
+		forecasts = append(forecasts, f)
 	}
 	return r.ok(forecasts)
 }

@@ -104,4 +104,17 @@ type Forecast struct {
 	Expires      int64 `json:"expires"`
 	DeadLetters  bool  `json:"dead_letters"` // an expired message can reach another queue
 	Deduplicates bool  `json:"deduplicates"`
+
+	Storage *Storage `json:"storage"` // nil from an earlier release
+}
+
+// Storage has the reasons why a queue would not keep a persistent message. The zero value keeps it.
+type Storage struct {
+	InMemory    bool   `json:"in_memory"`     // the broker has no data directory
+	NotOnVolume string `json:"not_on_volume"` // where that directory is, if it ends with its container
+
+	// These are false for a missing queue.
+	NonDurable bool `json:"non_durable"`
+	Exclusive  bool `json:"exclusive"`
+	AutoDelete bool `json:"auto_delete"`
 }
