@@ -166,7 +166,8 @@ func relocateAll(t *testing.T, src *node, cases map[string]func(relocation)) {
 var lossCases = map[string]func(relocation){
 	"delay-queue": delayQueueOutlivesItsMessages, "import": importKeepsMessages, "late-ttl": lateTTLIsRefused,
 	"duplicates": duplicatesArrive, "amqp10": amqp10ArrivesUnchanged, "purged-source": shortfallFails,
-	"purged-destination": dropsFail, "expiry": expiryExplainsShortfall,
+	"purged-destination": dropsFail, "expiry": expiryExplainsShortfall, "young": youngMessagesDoNotExpire,
+	"used": usedQueueDoesNotExpire, "expired-behind": expiryBehindTheHeadIsNamed,
 }
 
 func TestMigrateLosesNothing(t *testing.T) {
@@ -380,6 +381,34 @@ func expiryExplainsShortfall(r relocation) {
 	r.src.fill("q", 50, 16)
 	out := r.migrateAround(0, 0, func() { must.Eventually(r, "the expiry", func() bool { return r.src.depth("q") == 0 }) })
 	wantBalance(r, out, "50 1 0 0 49 0 queue 'q'")
+}
+
+func youngMessagesDoNotExpire(r relocation) {
+	r.src.declare("q", object{"x-message-ttl": 7 * 24 * anHour})
+	r.src.fill("q", 50, 16)
+	out := r.migrateAround(0, 1, func() { r.src.call("DELETE", r.src.path("queues", "q")+"/contents", nil) })
+	wantBalance(r, out, "50 1 0 0 0 49 queue 'q'")
+}
+
+func usedQueueDoesNotExpire(r relocation) {
+	r.src.declare("q", object{"x-expires": anHour})
+	r.src.fill("q", 3000, 16) // more than a shovel prefetches
+	out := r.migrateAround(10, 1, func() { r.src.call("DELETE", r.src.path("queues", "q"), nil) })
+	contains(r, out, "are not known to have arrived")
+}
+
+func expiryBehindTheHeadIsNamed(r relocation) {
+	r.src.declare("q", object{})
+	r.src.fill("q", 1, 16)
+	ch := r.src.channel()
+	must.Succeed(r, ch.Confirm(false))
+	for range 10 { // the command takes longer than 1 ms to start
+		confirmation := must.Get(ch.PublishWithDeferredConfirm("", "q", false, false, amqp.Publishing{DeliveryMode: 2, Expiration: "1"}))(r)
+		equal(r, "confirmed", confirmation.Wait(), true)
+	}
+	out := r.migrate(1)
+	wantBalance(r, out, "11 1 0 0 0 10 queue 'q'")
+	contains(r, out, "an expiration that had passed")
 }
 
 func TestMigrateOutput(t *testing.T) {

@@ -27,6 +27,7 @@ type books struct {
 
 	// The destination, since the start of the first pass.
 	begun                         bool
+	begunAt                       time.Time
 	heldBefore                    int
 	delivered, expired, displaced int
 	tally                         moves.Tally // the latest
@@ -72,8 +73,14 @@ func (b *books) endEpoch(next *moves.Tally) {
 func (b *books) begin() {
 	if !b.begun {
 		b.begun = true
+		b.begunAt = time.Now()
 		b.heldBefore = b.tally.Held - b.tally.Unacked // those can leave without another delivery
 	}
+}
+
+// usedWithin reports whether a pass has consumed from the source's queue in the last ms.
+func (b *books) usedWithin(ms int64) bool {
+	return b.arrived > 0 && time.Since(b.begunAt).Milliseconds() < ms
 }
 
 // dropped counts the messages that have left the destination's queue without a delivery or expiry.
@@ -182,6 +189,10 @@ func (m *migration) settle(ctx context.Context, q *migratedQueue, c api.Contents
 		b.fail("%d messages have left the source and are not known to have arrived; "+
 			"check its dead-letter queue and the logs of both brokers", b.Missing)
 	}
+	if b.Missing > 0 && !deleted {
+		b.note("the missing messages can have had an expiration that had passed; " +
+			"the source counts those until they reach the head of the queue, and then discards or dead-letters them")
+	}
 	if k.broken {
 		b.note("a shovel failed while it held messages, so the counts can include duplicates")
 	}
@@ -217,6 +228,7 @@ func (m *migration) settleDestination(q *migratedQueue, b *balance) {
 
 // explainShortfall lowers b.Missing as far as there is evidence.
 func (m *migration) explainShortfall(ctx context.Context, q *migratedQueue, b *balance, deleted bool, patience time.Time) {
+	const expired = "left the source, where messages have a TTL"
 	k, cfg := &q.books, q.settings.Config
 	b.explain(k.setAside, "were set aside")
 	switch {
@@ -226,10 +238,13 @@ func (m *migration) explainShortfall(ctx context.Context, q *migratedQueue, b *b
 		return
 	case k.consumers:
 		b.explain(b.Missing, "left the source while it had other consumers")
-	case deleted && cfg.Expires != moves.None:
+	case deleted && cfg.Expires != moves.None && !k.usedWithin(cfg.Expires):
 		b.explain(b.Missing, "left the source with their queue, which has expires")
-	case !deleted && (cfg.MessageTTL != moves.None || k.expiring):
-		b.explain(b.Missing, "left the source, where messages have a TTL")
+	case deleted || b.Missing == 0:
+	case k.expiring:
+		b.explain(b.Missing, expired)
+	case cfg.MessageTTL != moves.None:
+		b.explain(m.expirable(ctx, q, b.Had, patience), expired)
 	}
 	for b.Missing > 0 && k.gets != nil {
 		stats, err := m.source.statistics(ctx, q)

@@ -20,10 +20,10 @@ import (
 
 // sourceQueue is an item of the source's list of queues.
 type sourceQueue struct {
-	VHost, Name, Type string
-	Exclusive         bool
-	AutoDelete        bool `json:"auto_delete"`
-	Arguments         any  // an object, which RabbitMQ can write as [] if it is empty
+	VHost, Name, Type  string
+	Durable, Exclusive bool
+	AutoDelete         bool `json:"auto_delete"`
+	Arguments          any  // an object, which RabbitMQ can write as [] if it is empty
 }
 
 // sourceSettings are those of a queue on the source.
@@ -113,6 +113,11 @@ type queueStatistics struct {
 	Counters   struct {
 		Get      int
 		GetNoAck int `json:"get_no_ack"`
+
+		Publish        int
+		PublishDetails struct {
+			Samples []struct{ Sample int } // the newest first, if they were requested
+		} `json:"publish_details"`
 	} `json:"message_stats"`
 }
 
