@@ -43,7 +43,7 @@ run the command again. Both users need the administrator tag.`
 	f.StringVar(&o.Queues, "queues", "", "move only the messages of queues that match this `regexp`")
 	f.StringVar(&o.AMQP10Queues, "amqp10-queues", "", "move the queues that match this `regexp` over AMQP 1.0, which keeps AMQP 1.0 messages unchanged")
 	f.BoolVar(&o.LeaveMessages, "leave-messages", false, "succeed although messages that cannot be moved now stay on RabbitMQ")
-	f.BoolVar(&o.AllowDrops, "allow-drops", false, "continue although a policy, a length limit, a TTL or the source's delivery limit could drop messages")
+	f.BoolVar(&o.AllowDrops, "allow-drops", false, "continue although FireMQ would not store messages, or a policy, a length limit, a TTL or the source's delivery limit could drop them")
 	f.BoolVar(&o.AllowExpiry, "allow-expiry", false, "move messages although they could expire sooner than on the source")
 	f.DurationVar(&o.Timeout, "timeout", 5*time.Minute, "fail if a queue, or the wait for the last messages, makes no progress for this long")
 	c.MarkFlagsMutuallyExclusive("messages-only", "definitions-only")

@@ -13,14 +13,7 @@ import (
 const federationPrefix = "federation: "
 
 // objects returns the objects of a section of the definitions.
-func (m *migration) objects(section string) (objects []map[string]any) {
-	all, _ := m.document[section].([]any)
-	for _, item := range all {
-		object, _ := item.(map[string]any)
-		objects = append(objects, object)
-	}
-	return objects
-}
+func (m *migration) objects(section string) []map[string]any { return objectsOf(m.document, section) }
 
 func (m *migration) include(section string, object map[string]any) {
 	all, _ := m.document[section].([]any)

@@ -40,7 +40,7 @@ type migratedQueue struct {
 	problem        string // the last one printed
 
 	// Only a queue has these.
-	amqp10             bool
+	amqp10, durable    bool
 	settings           sourceSettings
 	forecast           moves.Forecast // the latest
 	left               int            // ready messages

@@ -39,10 +39,12 @@ type migration struct {
 
 	self     string         // the FireMQ user
 	document map[string]any // the definitions to import
+	history  history        // to store after the import
 	queues   []*migratedQueue
 	report   migrationReport
 
-	importRefusal error // the import would lose messages
+	importRefusal error   // the import would lose messages
+	streamStorage *string // the result of streamVolatility, once it is known
 
 	selected   *regexp.Regexp                // --queues
 	overAMQP10 *regexp.Regexp                // --amqp10-queues
@@ -95,6 +97,12 @@ func (m *migration) run(ctx context.Context) error {
 	if err := m.planDefinitions(ctx); err != nil {
 		return err
 	}
+	if err := m.checkLogins(ctx); err != nil {
+		return err
+	}
+	if err := m.checkTopology(ctx); err != nil {
+		return err
+	}
 	if err := m.checkListeners(ctx); err != nil {
 		return err
 	}
@@ -135,6 +143,9 @@ func (m *migration) run(ctx context.Context) error {
 		if _, err := m.call(call); err != nil {
 			return fmt.Errorf("import the definitions: %w", err)
 		}
+		if err := m.storeHistory(); err != nil {
+			return err
+		}
 		if err := m.o.Say("definitions copied"); err != nil || m.o.DefinitionsOnly {
 			return err
 		}
@@ -152,7 +163,7 @@ func (m *migration) request(call ops.Call, into any) error {
 	if err != nil {
 		return err
 	}
-	return json.Unmarshal(p, into)
+	return api.Decode(p, into)
 }
 
 // delete succeeds also if the object is missing.
@@ -197,9 +208,13 @@ func (m *migration) planDefinitions(ctx context.Context) error {
 	}
 	m.keepClusterName()
 	m.omit("global_parameters", "name", "internal_cluster_id")
+	m.omitWhere("global_parameters", isHistory) // of a FireMQ source's own migration
 	keptUser, shovels := m.omit("users", "name", self.Name) > 0, 0
 	if !m.o.WithShovels {
 		shovels = m.omit("parameters", "component", "shovel")
+	}
+	if err := m.planRules(); err != nil {
+		return err
 	}
 	if err := m.previewImport(); err != nil {
 		return err
@@ -216,10 +231,14 @@ func (m *migration) planDefinitions(ctx context.Context) error {
 
 // omit removes the objects of a section that have this value, and returns their number.
 func (m *migration) omit(section, key, value string) int {
+	return m.omitWhere(section, func(object map[string]any) bool { return object[key] == value })
+}
+
+func (m *migration) omitWhere(section string, matches func(map[string]any) bool) int {
 	all, _ := m.document[section].([]any)
 	kept := slices.DeleteFunc(all, func(item any) bool {
 		object, _ := item.(map[string]any)
-		return object[key] == value
+		return matches(object)
 	})
 	if len(kept) < len(all) {
 		m.document[section] = kept
@@ -252,7 +271,7 @@ func (m *migration) planMessages(ctx context.Context) error {
 	}
 	unselected := 0
 	for _, found := range all {
-		q := &migratedQueue{VHost: found.VHost, Name: found.Name}
+		q := &migratedQueue{VHost: found.VHost, Name: found.Name, durable: found.Durable}
 		switch {
 		case !m.selected.MatchString(q.Name):
 			unselected++
@@ -341,7 +360,7 @@ func (m *migration) printReport() error {
 
 func (m *migration) confirmed() bool {
 	if !m.o.MessagesOnly {
-		fmt.Fprintln(m.o.Err, "FireMQ's users, permissions and policies with the same names will be replaced.")
+		fmt.Fprintln(m.o.Err, "FireMQ's users, permissions and policies with the same names will be replaced, except those that the notes name.")
 	}
 	if !m.o.DefinitionsOnly {
 		fmt.Fprintf(m.o.Err, "The messages of queues will be removed from %s.\n", m.source.name())

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/firemq/firemq/internal/apiclient"
@@ -39,6 +40,7 @@ func isRefusal(err error) bool {
 func (m *migration) previewImport() error {
 	var p api.Preview
 	p.Import = &m.report.ImportReport
+	warnings, notes := slices.Clone(m.report.Warnings), slices.Clone(m.report.Notes) // which the response overwrites
 	call := ops.ImportDefinitions.At()
 	call.Document = m.document
 	call.Preview = true
@@ -49,6 +51,8 @@ func (m *migration) previewImport() error {
 	if err != nil {
 		return fmt.Errorf("check the definitions: %w", err)
 	}
+	m.report.Warnings = append(m.report.Warnings, warnings...)
+	m.report.Notes = append(m.report.Notes, notes...)
 	for i, e := range p.Effects {
 		if e.Lost.Total+e.DeadLettered > 0 || (p.AtRisk > 0 || p.Uncounted) && i < maxRisks {
 			m.warn("the definitions affect the destination: %s", e.Description)
@@ -87,6 +91,9 @@ func (m *migration) previewMoves(ctx context.Context) error {
 		if err := m.judge(ctx, q); isRefusal(err) {
 			m.warn("%s is not moved: %s", q, err)
 			continue
+		}
+		if cause := q.unstored(); cause != "" {
+			m.warn("%s is moved because of --allow-drops: %s", q, cause)
 		}
 		switch {
 		case f.NeedsBytes:
@@ -180,6 +187,9 @@ func (m *migration) judge(ctx context.Context, q *migratedQueue) error {
 	}
 	if m.o.AllowDrops {
 		return nil
+	}
+	if cause := q.unstored(); cause != "" {
+		return refusef("%s, or add --allow-drops", cause)
 	}
 	if err := m.checkRequeues(q); err != nil {
 		return err

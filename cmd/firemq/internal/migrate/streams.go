@@ -80,6 +80,16 @@ func (m *migration) planStream(ctx context.Context, q *migratedQueue) error {
 		m.warn("%s is not copied: start FireMQ with --stream 5552, or set --to-stream", q)
 		return nil
 	}
+	cause, err := m.streamVolatility(q)
+	switch {
+	case err != nil:
+		return err
+	case cause != "" && !m.o.AllowDrops:
+		m.warn("%s is not copied: %s, or add --allow-drops", q, cause)
+		return nil
+	case cause != "":
+		m.warn("%s is copied because of --allow-drops: %s", q, cause)
+	}
 	occupied, err := m.hasOtherContent(q)
 	if err != nil {
 		return fmt.Errorf("%s: %w", q, err)

@@ -1,0 +1,70 @@
+package migrate
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/mgmt/api"
+)
+
+// checkTopology names the queues and exchanges that the destination has in another form, which an
+// import does not change. It takes one list of each kind from each broker.
+func (m *migration) checkTopology(ctx context.Context) error {
+	queues := ops.ListQueues.With(ops.QueueQuery{DisableStats: true})
+	exchanges := ops.ListExchanges.At()
+	exchanges.NoStatistics = true
+	return cmp.Or(
+		m.compareLists(ctx, "queue", queues, "type", "durable", "exclusive", "auto_delete"),
+		m.compareLists(ctx, "exchange", exchanges, "type", "durable", "auto_delete", "internal"))
+}
+
+func (m *migration) compareLists(ctx context.Context, kind string, list ops.Call, properties ...string) error {
+	list = list.Columns("vhost,name,arguments," + strings.Join(properties, ","))
+	var own, source []map[string]any
+	err := m.request(list, &own)
+	if err != nil || len(own) == 0 {
+		return err
+	}
+	err = m.source.get(ctx, list, &source)
+	if err != nil {
+		return err
+	}
+	identify := func(o map[string]any) api.Object {
+		return api.Object{Type: kind, VHost: text(o, "vhost"), Name: text(o, "name")}
+	}
+	existing := map[api.Object]map[string]any{}
+	for _, o := range own {
+		existing[identify(o)] = o
+	}
+	for _, o := range source {
+		id := identify(o)
+		other := existing[id]
+		if other == nil || o["exclusive"] == true || !m.affects(id) {
+			continue
+		}
+		found := append(differences(o, other, properties...), argumentDifferences(o, other)...)
+		if len(found) > 0 {
+			m.warn("%s exists on the destination and stays as it is, although it differs in %s", nameOf(id), strings.Join(found, ", "))
+		}
+		if o["type"] == "quorum" && other["type"] == "classic" {
+			m.warn("%s: unlike the source's quorum queue, a classic queue loses transient messages at a restart", nameOf(id))
+		}
+	}
+	return nil
+}
+
+// affects reports whether the run imports an object or moves its messages.
+func (m *migration) affects(o api.Object) bool {
+	return !m.o.MessagesOnly || (m.o.VHost == "" || o.VHost == m.o.VHost) && m.selects(o)
+}
+
+func argumentDifferences(source, destination map[string]any) []string {
+	a, _ := source["arguments"].(map[string]any)
+	b, _ := destination["arguments"].(map[string]any)
+	// The type is compared as a property, because only some declarations have it as an argument.
+	names := slices.DeleteFunc(allKeys(a, b), func(name string) bool { return name == "x-queue-type" })
+	return differences(a, b, names...)
+}
