@@ -70,7 +70,9 @@ func TestOnlyKnownUserLimitsAreStored(t *testing.T) {
 		t.Errorf("the warnings are %q", warnings)
 	}
 	c.responds("GET /user-limits/app", nil, 200, `"value":{"max-channels":2}`)
-	c.responds("PUT /users/app", user, 400, "max-connections, max-channels")
+	for _, name := range []string{"app", "new"} {
+		c.responds("PUT /users/"+name, user, 400, "max-connections, max-channels")
+	}
 
 	users := c.s.Broker().Users()
 	found, _ := users.User("app")

@@ -110,9 +110,13 @@ func putUser(r *request, input input[ops.UserChange]) error {
 	}
 	store := r.s.opt.Broker.Users()
 	old, exists := store.User(name)
+	var oldLimits map[string]int
+	if exists {
+		oldLimits = old.Limits
+	}
 	for _, limit := range quota.User.RemoveUnknown(u.Limits) {
 		// An earlier release may have stored it, and tools send a user back as they have read it.
-		if _, stored := old.Limits[limit]; !stored {
+		if _, stored := oldLimits[limit]; !stored {
 			return badRequest(fmt.Sprintf("unknown limit %.100q; use one of %s", limit, strings.Join(quota.User.Names(), ", ")))
 		}
 	}
