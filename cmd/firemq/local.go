@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/cmd/firemq/internal/nodefiles"
+	"github.com/firemq/firemq/internal/listeners"
 	"github.com/firemq/firemq/server"
 )
 
@@ -62,7 +63,9 @@ func localAMQPPort(t terminal) string {
 		return "" // as in localBroker
 	}
 	_, port := splitListener(config.Options.AMQP)
-	if port == "0" {
+	// A shell often lacks the RABBITMQ_NODE_PORT of its service, so the default port identifies nothing.
+	named, _ := from.RabbitMQVariable("RABBITMQ_NODE_PORT")
+	if port == "0" || port == listeners.Named("amqp").Port && named == "" {
 		return ""
 	}
 	return port

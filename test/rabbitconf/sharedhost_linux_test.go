@@ -84,6 +84,9 @@ func TestServersShareAHostAsRoot(t *testing.T) {
 	second.expect("firemq ctl overview --user guest", false, "another broker")
 	first.expect("firemq ctl overview --user guest", true, "Broker")
 
+	shell := &fixture{t, first.dir, []string{"RABBITMQ_MNESIA_BASE=" + first.dir}} // it names no port
+	shell.expect("rabbitmqadmin -u guest -p guest list vhosts", true, "/")
+
 	second.expect("rabbitmqctl stop", true, "Stopping")
 	for _, line := range []string{"rabbitmqctl stop", "rabbitmq-diagnostics ping", "rabbitmqadmin list queues", "firemq ctl declare-queue q"} {
 		second.expect(line, false, "another broker than the one with the AMQP port 5702")
