@@ -34,7 +34,7 @@ func (r *request) closeConnections(input input[ops.CloseReason], conns ...broker
 			fix += ". The broker's setting compat.guard_closing asks for this check"
 		}
 	case r.review.Exceeded() && len(conns) > 1:
-		cause = fmt.Sprintf("closing would lose %d messages, but the limit is %d", r.review.Lost-r.review.Expired, *r.review.MaxLost)
+		cause = fmt.Sprintf("closing would lose %d of the messages, but the limit is %d", r.review.Lost-r.review.Expired, *r.review.MaxLost)
 		if r.review.Uncounted {
 			cause = "the loss cannot be counted"
 		}
