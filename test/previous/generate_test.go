@@ -28,11 +28,11 @@ type profile struct {
 	targetOdds int    // one in targetOdds queues has a dead-letter target
 }
 
-const allActions = "publish publish crash crash crash get get move move copy copy delete replay replay policy policy restart purge recreate"
+const allActions = "publish publish crash crash crash close get get move move copy copy delete replay replay policy policy restart purge recreate"
 
 var profiles = []profile{
 	{[]int{10, 1000, 60_000}, allActions, "classic quorum", 2},
-	{[]int{10, 1 << 20, 1 << 20}, "publish publish publish crash crash crash crash policy restart", "quorum", 5},
+	{[]int{10, 1 << 20, 1 << 20}, "publish publish publish crash crash crash crash close policy restart", "quorum", 5},
 	{[]int{10, 60_000, 1<<20 - 1, 1 << 20, 2 << 20}, allActions, "classic quorum", 2},
 }
 
@@ -87,6 +87,10 @@ func (g *generator) act(i int) {
 		g.publish(q)
 	case "crash":
 		g.crash(q, pick(g, 1, 2, 10), 1+g.IntN(4))
+	case "close":
+		prefetch := pick(g, 1, 2, 10)
+		text := fmt.Sprintf("consume %s prefetch=%d, then close the connection with the API", q, prefetch)
+		g.add("close", text, func(p *player) { p.close(q, prefetch) })
 	case "get":
 		outcome := pick(g, "ack", "reject", "reject", "requeue")
 		count := 1 + g.IntN(3)

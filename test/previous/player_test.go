@@ -169,8 +169,19 @@ func (p *player) get(q string, count int, outcome string) {
 	})
 }
 
-// crash receives all deliveries that the prefetch allows, and then closes the socket.
-func (p *player) crash(q string, prefetch int) {
+func (p *player) crash(q string, prefetch int) { p.consume(q, prefetch, func() {}) }
+
+// close is an operator's response to a stuck consumer. The reason of a refusal is for people, so only
+// the status is compared.
+func (p *player) close(q string, prefetch int) {
+	p.consume(q, prefetch, func() {
+		status, _ := p.broker.API.Request("DELETE", "/api/connections/username/guest", nil)
+		p.seen.add("close.status", fmt.Sprint(status))
+	})
+}
+
+// consume receives all deliveries that the prefetch allows, calls then, and closes the socket.
+func (p *player) consume(q string, prefetch int, then func()) {
 	p.connect(func(ch *amqp.Channel, socket net.Conn) error {
 		must.Succeed(p.t, ch.Qos(prefetch, 0, false))
 		args := amqp.Table{}
@@ -184,7 +195,9 @@ func (p *player) crash(q string, prefetch int) {
 		for i := range min(prefetch, p.queues[q].Ready) {
 			p.received(i, <-deliveries)
 		}
-		return socket.Close()
+		then()
+		socket.Close() // the client may have closed it after the broker's close
+		return nil
 	})
 }
 
