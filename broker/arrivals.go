@@ -21,11 +21,12 @@ import (
 // where the broker keeps its data.
 func (b *Broker) PreviewArrival(r *Review, a moves.Arrival, args table.Table) moves.Forecast {
 	future := b.futureVHost(a.VHost, r.update)
+	storage := &moves.Storage{NoSync: b.opt.NoSync}
 	q, exists := b.Queue(a.VHost, a.Queue)
 	if !exists {
 		own, invalid := policy.Parse(args, policy.Properties{Durable: true}, a.Queue)
 		if len(args) == 0 || invalid != nil {
-			return moves.Forecast{Missing: true}
+			return moves.Forecast{Missing: true, Storage: storage}
 		}
 		q = &Queue{b: b, vhost: a.VHost, name: a.Queue, own: &own}
 		q.sm.Init(own.Config)
@@ -34,13 +35,14 @@ func (b *Broker) PreviewArrival(r *Review, a moves.Arrival, args table.Table) mo
 	f := moves.Forecast{
 		Room: a.Messages, Rejects: s.Config.Overflow == queue.RejectPublish, Alarm: b.Alarmed(),
 		MessageTTL: s.Config.MessageTTL, Expires: s.Config.Expires,
-		DeadLetters: s.DeadLetterExchange != nil, Deduplicates: s.Dedup.On,
+		DeadLetters: s.DeadLetterExchange != nil, Deduplicates: s.Dedup.On, Storage: storage,
 	}
 	if exists {
-		f.Storage = &moves.Storage{NonDurable: !q.declared, Exclusive: q.exclusive, AutoDelete: q.autoDelete}
+		q.describeStorage(s, storage)
 	}
+	redirected := f.DeadLetters && a.DeadLetterExchange != nil && *a.DeadLetterExchange != *s.DeadLetterExchange
 	// An import can add routes, so today's say nothing about the time after it.
-	if f.DeadLetters && f.MessageTTL != queue.None && r.update == nil {
+	if f.DeadLetters && (f.MessageTTL != queue.None || redirected) && r.update == nil {
 		routes := forecast.New(b.opt.Now())
 		f.DeadLetters = slices.ContainsFunc(b.queuesOf(a.VHost), func(target *Queue) bool {
 			return routes.Feeds(forecastSource{q}, s, forecastSource{target})
@@ -50,6 +52,15 @@ func (b *Broker) PreviewArrival(r *Review, a moves.Arrival, args table.Table) mo
 		q.measureRoom(&s.Config, a, &f)
 	}
 	return f
+}
+
+func (q *Queue) describeStorage(s *effective, storage *moves.Storage) {
+	storage.NonDurable = !q.declared
+	storage.Exclusive = q.exclusive
+	storage.AutoDelete = q.autoDelete
+	storage.Stream = q.IsStream()
+	storage.Classic = !storage.Stream && !q.isQuorum
+	storage.Retention = storage.Stream && q.stream.WouldRemove(s.User, s.Operator)
 }
 
 // futureVHost has only the name and the policies of a vhost. u may be nil.

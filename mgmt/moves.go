@@ -1,7 +1,6 @@
 package mgmt
 
 import (
-	"cmp"
 	"errors"
 
 	"github.com/valyala/fasthttp"
@@ -12,6 +11,7 @@ import (
 	"github.com/firemq/firemq/internal/linkdef"
 	"github.com/firemq/firemq/internal/moves"
 	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/internal/vfs"
 )
 
 // The routes with which "firemq migrate" moves messages into this broker.
@@ -116,6 +116,7 @@ func checkMoves(r *request, input input[moves.Question]) error {
 		}
 	}
 	notOnVolume := r.s.storage().NotPersistent
+	onTmpfs := vfs.IsVolatile(r.s.opt.Data)
 	forecasts := []moves.Forecast{}
 	for _, a := range body.Arrivals {
 		args, err := jsonobject.Object{"arguments": a.Arguments}.Table("arguments")
@@ -123,9 +124,9 @@ func checkMoves(r *request, input input[moves.Question]) error {
 			return badRequestf("the arrival for queue '%s' has invalid arguments or a negative count", a.Queue)
 		}
 		f := b.PreviewArrival(review, a, args)
-		f.Storage = cmp.Or(f.Storage, new(moves.Storage))
 		f.Storage.InMemory = r.s.opt.Data == ""
 		f.Storage.NotOnVolume = notOnVolume
+		f.Storage.OnTmpfs = onTmpfs
 		forecasts = append(forecasts, f)
 	}
 	return r.ok(forecasts)

@@ -89,6 +89,8 @@ type Arrival struct {
 	Bytes    int64  `json:"bytes"` // of all bodies, or None
 	// Arguments declare the queue if it is missing. Without them, it stays missing.
 	Arguments map[string]any `json:"arguments"`
+	// DeadLetterExchange is that of the source's queue. The routes of any other one are checked.
+	DeadLetterExchange *string `json:"dead_letter_exchange,omitempty"`
 }
 
 // Forecast assumes that no consumer takes a message.
@@ -108,13 +110,18 @@ type Forecast struct {
 	Storage *Storage `json:"storage"` // nil from an earlier release
 }
 
-// Storage has the reasons why a queue would not keep a persistent message. The zero value keeps it.
+// Storage has the reasons why a queue would not keep a message. The zero value keeps it.
 type Storage struct {
 	InMemory    bool   `json:"in_memory"`     // the broker has no data directory
 	NotOnVolume string `json:"not_on_volume"` // where that directory is, if it ends with its container
+	OnTmpfs     bool   `json:"on_tmpfs"`      // or on a ramfs
+	NoSync      bool   `json:"no_sync"`       // the broker confirms without an fsync
 
 	// These are false for a missing queue.
 	NonDurable bool `json:"non_durable"`
 	Exclusive  bool `json:"exclusive"`
 	AutoDelete bool `json:"auto_delete"`
+	Classic    bool `json:"classic"` // it does not store transient messages
+	Stream     bool `json:"stream"`
+	Retention  bool `json:"retention"` // the stream removes messages by age, size or key
 }

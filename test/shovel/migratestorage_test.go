@@ -14,6 +14,8 @@ import (
 var storageCases = map[string]func(relocation){
 	"dev": devBrokerIsRefused, "container": containerIsRefused, "non-durable": nonDurableQueueIsRefused,
 	"temporary": temporaryQueuesAreRefused, "differences": differencesAreNamed, "same": sameObjectsAreNotNamed,
+	"tmpfs": tmpfsIsRefused, "dead-letters": missingDeadLetterExchangeIsRefused, "retention": streamWithRetentionIsRefused,
+	"classic": classicQueueIsRefused, "fsync": disabledFsyncIsNamed,
 }
 
 func TestMigrateChecksItsDestination(t *testing.T) {
@@ -72,9 +74,19 @@ func devBrokerIsRefused(r relocation) {
 	r.wantDepths("scratch", 0, 3)
 }
 
+func tmpfsDir(t testing.TB) string {
+	dir := must.Get(os.MkdirTemp("/dev/shm", "firemq"))(t)
+	t.Cleanup(func() { os.RemoveAll(dir) })
+	return dir
+}
+
+func tmpfsIsRefused(r relocation) {
+	r = r.to(brokertest.Options{Data: tmpfsDir(r), Flags: []string{"--disk-free-limit", "0"}})
+	volatileBrokerIsRefused(r, "the destination's data directory ") // the rest differs if the tests run in a container
+}
+
 func containerIsRefused(r relocation) {
-	data := must.Get(os.MkdirTemp("/dev/shm", "firemq"))(r) // a tmpfs, whereas TMPDIR can be a volume
-	r.Cleanup(func() { os.RemoveAll(data) })
+	data := tmpfsDir(r)
 	o := brokertest.Options{Data: data, Env: []string{"container=oci"}, Flags: []string{"--disk-free-limit", "0"}}
 	volatileBrokerIsRefused(r.to(o), "the destination's data directory "+data+" is on a file system in memory")
 }
@@ -122,4 +134,67 @@ func sameObjectsAreNotNamed(r relocation) {
 	r.src.call("PUT", r.src.path("exchanges", "ev"), object{"type": "topic", "durable": true, "arguments": object{"alternate-exchange": "a"}})
 	r.migrate(0, "--definitions-only")
 	lacks(r, r.migrate(0, "--dry-run"), "in vhost 'same' exists on the destination")
+}
+
+func missingDeadLetterExchangeIsRefused(r relocation) {
+	r.src.declare("argument", object{"x-dead-letter-exchange": "amq.fanout"})
+	r.src.declare("policy", object{})
+	r.src.govern("policies", "policy", object{"dead-letter-exchange": "amq.fanout"})
+	r.src.declare("unbound", object{"x-dead-letter-exchange": "amq.fanout"})
+	r.dest.declare("argument", object{})
+	r.dest.declare("unbound", object{"x-dead-letter-exchange": "amq.direct"})
+	r.migrate(0, "--definitions-only")
+	r.dest.call("DELETE", r.dest.path("policies", "policy"), nil)
+	for _, name := range []string{"argument", "policy", "unbound"} {
+		r.src.fill(name, 10, 16)
+		refusal := "queue '" + name + "' in vhost 'dead-letters' is not moved: FireMQ could drop messages: its expired messages reach no"
+		contains(r, r.migrate(0, "--dry-run", "--messages-only"), refusal)
+		r.migrate(1, "--queues", name)
+		r.wantDepths(name, 10, 0)
+	}
+	contains(r, r.migrate(0, "--allow-expiry"), "\n30 messages moved")
+}
+
+func streamWithRetentionIsRefused(r relocation) {
+	r.dest.declare("age", object{"x-queue-type": "stream", "x-max-age": "1h"})
+	r.dest.declare("size", object{"x-queue-type": "stream", "x-max-length-bytes": 1_000_000})
+	r.dest.declare("policy", streamType)
+	r.src.govern("policies", "policy", object{"max-length-bytes": 1_000_000}) // which the import has yet to copy
+	r.dest.declare("unlimited", streamType)
+	r.src.declare("unlimited", object{"x-dead-letter-exchange": "amq.fanout"})
+	r.src.fill("unlimited", 10, 16)
+	limited := []string{"age", "size", "policy"}
+	var refusals []string
+	for _, name := range limited {
+		r.src.declare(name, object{})
+		r.src.fill(name, 10, 16)
+		refusals = append(refusals, "queue '"+name+"' in vhost 'retention' is not moved: the destination's queue is a stream whose retention")
+	}
+	r.wantRefusal(refusals...)
+	r.wantDepths("unlimited", 0, 10)
+	for _, name := range limited {
+		r.wantDepths(name, 10, 0)
+	}
+	contains(r, r.migrate(0, "--allow-drops"), "\n30 messages moved")
+}
+
+func classicQueueIsRefused(r relocation) {
+	r.src.declare("jobs", object{"x-queue-type": "quorum"})
+	r.src.fill("jobs", 10, 16)
+	r.dest.declare("jobs", object{})
+	r.wantRefusal("is not moved: the destination's queue is classic")
+	r.wantDepths("jobs", 10, 0)
+	r.migrate(0, "--allow-drops")
+	r.wantDepths("jobs", 0, 10)
+}
+
+func disabledFsyncIsNamed(r relocation) {
+	const warning = "warning: the destination runs with --fsync=false"
+	r.src.declare("jobs", object{})
+	r.src.fill("jobs", 10, 16)
+	lacks(r, r.migrate(0, "--dry-run"), warning)
+	r = r.to(brokertest.Options{Data: r.TempDir(), Flags: []string{"--fsync=false"}})
+	contains(r, r.migrate(0, "--dry-run"), warning)
+	contains(r, r.migrate(0), warning)
+	r.wantDepths("jobs", 0, 10)
 }

@@ -103,6 +103,13 @@ func (s *Stream) PreviewDeclaration(d Declaration) (_ *Settings, lost int) {
 	return n, int(s.Log.WouldExpire(c))
 }
 
+// WouldRemove reports whether the stream has retention or compaction under other policies.
+func (s *Stream) WouldRemove(user, operator *policy.Policy) bool {
+	old := s.Settings()
+	_, c := s.resolve(Declaration{Args: old.Args, Own: old.Own, User: user, Operator: operator})
+	return c.MaxBytes >= 0 || c.MaxAge > 0 || c.Retention > 0 || c.Compaction != nil
+}
+
 func (s *Stream) resolve(d Declaration) (*Settings, stream.Config) {
 	n := d.Resolve()
 	c := stream.Config{MaxBytes: n.maxBytes(), OnChange: s.o.OnChange}

@@ -45,6 +45,7 @@ type migration struct {
 
 	importRefusal error   // the import would lose messages
 	streamStorage *string // the result of streamVolatility, once it is known
+	unsynced      bool    // a forecast has shown that the destination stores messages without an fsync
 
 	selected   *regexp.Regexp                // --queues
 	overAMQP10 *regexp.Regexp                // --amqp10-queues
@@ -123,6 +124,7 @@ func (m *migration) run(ctx context.Context) error {
 	if err := m.previewMoves(ctx); err != nil {
 		return err
 	}
+	m.checkSync()
 	m.checkProtocols(ctx)
 	m.checkMQTT()
 	if err := m.printReport(); err != nil || m.o.DryRun {

@@ -139,7 +139,7 @@ func (m *migration) forecast(ctx context.Context, document map[string]any, queue
 		question.Definitions = jsonobject.Encode(document)
 	}
 	for _, q := range queues {
-		a := moves.Arrival{VHost: q.VHost, Queue: q.Name, Messages: q.left, Bytes: moves.None}
+		a := moves.Arrival{VHost: q.VHost, Queue: q.Name, Messages: q.left, Bytes: moves.None, DeadLetterExchange: q.settings.DeadLetterExchange}
 		if document != nil {
 			a.Arguments = q.settings.arguments
 		}
@@ -175,6 +175,9 @@ func (m *migration) ask(question moves.Question) (forecasts []moves.Forecast, _ 
 		return nil, fmt.Errorf("preview the move: %w", err)
 	case len(forecasts) != len(question.Arrivals):
 		return nil, errors.New("preview the move: invalid response; check --url")
+	}
+	for _, f := range forecasts {
+		m.unsynced = m.unsynced || f.Storage != nil && f.Storage.NoSync && !f.Storage.InMemory
 	}
 	return forecasts, nil
 }
@@ -217,12 +220,12 @@ func (m *migration) earlyExpiry(ctx context.Context, q *migratedQueue) string {
 		return fmt.Sprintf("its message-ttl of %d ms is shorter than on the source; change its limit", f.MessageTTL)
 	case shorter(f.Expires, src.Config.Expires):
 		return fmt.Sprintf("its expires of %d ms is shorter than on the source; change its limit", f.Expires)
+	case src.DeadLetterExchange != nil && !f.DeadLetters && !f.Storage.Stream: // any message can have a TTL of its own
+		return "its expired messages reach no dead-letter queue; give it the source's dead-letter exchange and bind a queue"
 	case f.MessageTTL == moves.None:
 	case f.DeadLetters && !shorter(f.MessageTTL, f.Expires):
 		return fmt.Sprintf("its expires of %d ms can delete it before the new TTL dead-letters them; let them expire on the source", f.Expires)
 	case f.DeadLetters:
-	case src.DeadLetterExchange != nil:
-		return "its expired messages reach no dead-letter queue; give it the source's dead-letter exchange and bind a queue"
 	case shorter(f.MessageTTL, src.ownTTL) && !m.source.expiresWithin(ctx, q, f.MessageTTL):
 		return fmt.Sprintf("its message-ttl of %d ms comes from a policy, so messages from before that policy would begin to expire; "+
 			"remove the key on the destination until a run with --messages-only has moved them", f.MessageTTL)

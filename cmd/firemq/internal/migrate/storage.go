@@ -22,10 +22,14 @@ func (q *migratedQueue) unstored() string {
 		return "the destination's queue is exclusive, and ends with its connection" + fix
 	case s.AutoDelete:
 		return "the destination's queue is auto-delete, and ends with its last consumer" + fix
+	case s.Retention:
+		return "the destination's queue is a stream whose retention or compaction removes unread messages" + fix
 	case !q.durable:
 		return ""
 	case s.NonDurable:
 		return "the destination's queue is not durable, and a restart would lose its messages" + fix
+	case s.Classic && q.settings.Config.Quorum:
+		return "the destination's queue is classic, and a restart would lose the transient messages that the source's quorum queue stores" + fix
 	}
 	return volatility(s)
 }
@@ -40,6 +44,8 @@ func volatility(s *moves.Storage) string {
 	case s.NotOnVolume != "":
 		return fmt.Sprintf("the destination's data directory %s, and a new container would start without the messages; "+
 			"mount a named or persistent volume there", s.NotOnVolume)
+	case s.OnTmpfs:
+		return "the destination's data directory is on a tmpfs or ramfs, and a reboot would lose the messages; set --data to a directory on a disk"
 	}
 	return ""
 }
@@ -54,4 +60,12 @@ func (m *migration) streamVolatility(q *migratedQueue) (string, error) {
 		m.streamStorage = new(volatility(forecasts[0].Storage))
 	}
 	return *m.streamStorage, nil
+}
+
+// checkSync only warns, because the operator has chosen that setting for all messages.
+func (m *migration) checkSync() {
+	if m.unsynced {
+		m.warn("the destination runs with --fsync=false, so a power failure can lose messages that have left the source; " +
+			"start it without that flag for the migration")
+	}
 }
