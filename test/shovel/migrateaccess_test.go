@@ -19,6 +19,11 @@ func accessCases(t *testing.T, src *node) {
 	}{
 		{"changes on the destination", destinationKeepsItsChanges},
 		{"changes on the source", sourceChangesAreNamed},
+		{"default password", defaultPasswordIsNamed},
+		{"migrating user", migratingUserKeepsItsChanges},
+		{"messages only", messagesOnlyNamesDifferences},
+		{"parameters", parametersKeepTheirChanges},
+		{"topology", recreatedTopologyIsNamed},
 		{"no history", runWithoutHistoryNamesChanges},
 		{"many rules", historyHasNoSizeLimit},
 		{"deleted guest", extraLoginsAreNamed},
@@ -175,4 +180,121 @@ func extraLoginsAreNamed(src, dest *node) {
 		contains(t, migrate(flag), "warning: user 'guest' exists only on the destination")
 	}
 	must.Succeed(t, dest.channel().Close()) // the command only names the user
+}
+
+func defaultPasswordIsNamed(src, dest *node) {
+	t := src.t
+	const warning = "' is copied with the default password, which the destination may accept from remote clients"
+	src.call("PUT", "/api/users/weak", object{"password": "guest", "tags": ""})
+	defer src.call("DELETE", "/api/users/weak", nil)
+	out := dest.migrateFrom(src, 0, "--dry-run")
+	contains(t, out, "warning: user 'weak"+warning)
+	lacks(t, out, "is created", "user 'app"+warning, "user 'guest"+warning)
+
+	admin := dest.addUser("own", "administrator", ".*")
+	admin.call("DELETE", "/api/users/guest", nil)
+	for _, flag := range []string{"--dry-run", "--definitions-only"} {
+		contains(t, admin.migrateFrom(src, 0, flag), "warning: user 'guest' is created", "warning: user 'guest"+warning)
+	}
+	lacks(t, admin.migrateFrom(src, 0, "--dry-run"), warning)
+}
+
+func migratingUserKeepsItsChanges(src, dest *node) {
+	t := src.t
+	other := dest.addUser("own", "administrator", ".*")
+	dest.migrateFrom(src, 0, "--definitions-only")
+	other.call("PUT", "/api/users/guest", object{"password": "changed", "tags": "administrator"})
+	contains(t, other.migrateFrom(src, 0, "--definitions-only"), "note: user 'guest' is not copied again")
+	equal(t, "the old password", dest.accepts("guest", "guest"), false)
+	other.call("DELETE", "/api/users/guest", nil)
+	contains(t, other.migrateFrom(src, 0, "--definitions-only"), "note: user 'guest' is not copied, because")
+	lacks(t, other.call("GET", "/api/users", nil), `"name":"guest"`)
+}
+
+func messagesOnlyNamesDifferences(src, dest *node) {
+	t := src.t
+	src.defineAccess()
+	dest.migrateFrom(src, 0, "--definitions-only")
+	lacks(t, dest.migrateFrom(src, 0, "--messages-only", "--dry-run"), "differs in", "exists only")
+	src.call("PUT", "/api/users/app", object{"password": "rotated", "tags": "management,monitoring"})
+	src.call("PUT", "/api/permissions/a/app", patterns("^own"))
+	src.call("PUT", "/api/topic-permissions/a/app", object{"exchange": "amq.direct", "write": "^$", "read": "^$"})
+	defer src.call("DELETE", "/api/topic-permissions/a/app", nil)
+	src.call("DELETE", "/api/topic-permissions/a/retired", nil)
+	dest.call("PUT", "/api/permissions/a/retired", patterns("^$"))
+	before := dest.call("GET", "/api/definitions", nil)
+	for _, flag := range []string{"--dry-run", "--yes"} {
+		out := dest.migrateFrom(src, 0, "--messages-only", flag)
+		contains(t, out, "warning: user 'app' stays as it is on the destination, although it differs in password hash",
+			"warning: the permission of user 'app' in vhost 'a' stays as it is",
+			"warning: the topic permission of user 'app' on exchange 'amq.direct' in vhost 'a' exists only on the source",
+			"warning: the topic permission of user 'retired' on exchange 'amq.topic' in vhost 'a' was deleted on the source",
+			"note: the permission of user 'retired' in vhost 'a' is not copied again")
+		lacks(t, out, "warning: the permission of user 'retired'", "user 'guest'")
+	}
+	equal(t, "definitions", dest.call("GET", "/api/definitions", nil), before)
+}
+
+func parametersKeepTheirChanges(src, dest *node) {
+	t := src.t
+	const global, deleted = "/api/global-parameters/mqtt_port_to_vhost_mapping", "/api/global-parameters/mqtt_default_vhosts"
+	const upstream, vhost = "/api/parameters/federation-upstream/a/up", "/api/vhosts/a"
+	define := func(n *node, mark string) {
+		n.call("PUT", vhost, object{"description": mark, "tags": mark})
+		n.call("PUT", global, object{"value": object{"1883": mark}})
+		n.call("PUT", upstream, object{"value": object{"uri": "amqp://user:secret-" + mark + "@localhost"}}) // no policy starts a link
+	}
+	want := func(mark string) {
+		for _, path := range []string{vhost, global, upstream} {
+			contains(t, dest.call("GET", path, nil), mark)
+		}
+	}
+	define(src, "first")
+	src.call("PUT", deleted, object{"value": object{"CN=client": "a"}})
+	for _, path := range []string{global, deleted, upstream} {
+		defer src.call("DELETE", path, nil)
+	}
+	dest.migrateFrom(src, 0, "--definitions-only")
+	lacks(t, dest.migrateFrom(src, 0, "--dry-run"), "on the destination")
+	define(dest, "edited")
+	dest.call("DELETE", deleted, nil)
+	names := []string{"vhost 'a'", "global parameter 'mqtt_port_to_vhost_mapping'", "federation-upstream 'up' in vhost 'a'"}
+	out := dest.migrateFrom(src, 0, "--definitions-only")
+	for _, name := range names {
+		contains(t, out, "note: "+name+" is not copied again")
+	}
+	want("edited")
+	lacks(t, dest.call("GET", "/api/global-parameters", nil), "mqtt_default_vhosts")
+
+	define(src, "second")
+	out += dest.migrateFrom(src, 0, "--definitions-only")
+	for _, name := range names {
+		contains(t, out, "warning: "+name+" is replaced")
+	}
+	want("second")
+	lacks(t, out, "secret-")
+}
+
+func recreatedTopologyIsNamed(src, dest *node) {
+	t := src.t
+	v := newTenant(src, "t")
+	defer src.call("DELETE", "/api/vhosts/t", nil)
+	v.declare("q", object{})
+	v.call("PUT", v.path("exchanges", "x"), object{"type": "topic", "durable": true})
+	for i := range 12 {
+		v.call("POST", "/api/bindings/t/e/x/q/q", object{"routing_key": fmt.Sprintf("k%02d", i)})
+	}
+	v.call("POST", "/api/bindings/t/e/amq.match/e/x", object{"arguments": object{"a": 1}})
+	for range 2 {
+		lacks(t, dest.migrateFrom(src, 0, "--definitions-only"), "the import creates")
+	}
+	dest.call("DELETE", v.path("queues", "q"), nil)
+	dest.call("DELETE", v.path("exchanges", "x"), nil)
+	const lacking = " that the destination lacks, even if they were deleted there "
+	for _, flag := range []string{"--dry-run", "--definitions-only"} {
+		contains(t, dest.migrateFrom(src, 0, flag), "queues"+lacking+"(found: 1): 'q' in vhost 't'", "exchanges"+lacking+"(found: 1): 'x' in vhost 't'",
+			"bindings"+lacking+`(found: 13): 'amq.match' to exchange 'x' with key '' and arguments {"a":1} in vhost 't', `,
+			"'x' to queue 'q' with key 'k08' in vhost 't', and 3 more")
+	}
+	contains(t, dest.call("GET", "/api/bindings/t", nil), "k11")
 }

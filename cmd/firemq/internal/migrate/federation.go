@@ -59,8 +59,10 @@ func (m *migration) explainUpstreams() {
 	if len(upstreams) == 0 {
 		return
 	}
-	m.note("FireMQ takes the cluster name '%s', so its federated exchanges continue with %s's queues on the upstreams",
-		m.source.overview.ClusterName, m.source.name())
+	if slices.ContainsFunc(m.objects("global_parameters"), func(p map[string]any) bool { return p["name"] == "cluster_name" }) {
+		m.note("FireMQ takes the cluster name '%s', so its federated exchanges continue with %s's queues on the upstreams",
+			m.source.overview.ClusterName, m.source.name())
+	}
 	m.note("a federated exchange's link waits while %s's link runs; to hand over, delete the upstream on %[1]s, "+
 		"then move the remaining messages with --messages-only", m.source.name())
 	for _, p := range upstreams {

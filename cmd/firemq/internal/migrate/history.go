@@ -19,7 +19,8 @@ type history map[ruleID]ruleChecksum
 
 type (
 	ruleID [8]byte
-	// ruleChecksum is no longer than a password's salt, so it cannot verify a guessed password.
+	// ruleChecksum is no longer than a password's salt, so it cannot verify a guess of a user's
+	// password. A link's password has no salt, but a guess also needs the rest of its definition.
 	ruleChecksum [4]byte
 )
 
@@ -36,7 +37,7 @@ func (r rule) id() ruleID {
 }
 
 func (r rule) checksum() ruleChecksum {
-	content := r.password + r.scram
+	content := r.password + r.scram + r.secret
 	for _, key := range allKeys(r.values, nil) {
 		content += "\n" + key + show(r.values[key])
 	}

@@ -198,22 +198,23 @@ func (m *migration) planDefinitions(ctx context.Context) error {
 		return errors.New("the FireMQ user needs the tag administrator")
 	}
 	m.self = self.Name
-	if m.o.MessagesOnly {
-		return nil
-	}
 	if err := m.source.get(ctx, ops.ExportDefinitions.At(), &m.document); err != nil {
-		return err
-	}
-	err := m.addInternalExchanges(ctx)
-	if err != nil {
 		return err
 	}
 	m.keepClusterName()
 	m.omit("global_parameters", "name", "internal_cluster_id")
 	m.omitWhere("global_parameters", isHistory) // of a FireMQ source's own migration
-	keptUser, shovels := m.omit("users", "name", self.Name) > 0, 0
+	keptUser := slices.ContainsFunc(m.objects("users"), func(u map[string]any) bool { return u["name"] == self.Name })
+	shovels := 0
 	if !m.o.WithShovels {
 		shovels = m.omit("parameters", "component", "shovel")
+	}
+	if m.o.MessagesOnly {
+		defer func() { m.document = nil }() // the previews must not assume an import
+		return m.planRules()
+	}
+	if err := m.addInternalExchanges(ctx); err != nil {
+		return err
 	}
 	if err := m.planRules(); err != nil {
 		return err

@@ -5,11 +5,14 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/jsonobject"
 	"github.com/firemq/firemq/internal/kafkaquota"
+	"github.com/firemq/firemq/internal/linkdef"
 )
 
-// rule is a definition that decides what clients may do, and that an import replaces: a user, a
-// permission, an ACL, a limit or a policy.
+// rule is a definition that an import replaces, and that can decide what clients may do: a user, a
+// vhost's metadata, a permission, an ACL, a limit, a policy or a parameter.
 type rule struct {
 	section string
 	name    string // for the report; unique among all rules
@@ -17,12 +20,17 @@ type rule struct {
 
 	values          map[string]any // that the report may show
 	password, scram string         // which it must not show
+	secret          string         // likewise: a parameter's value, which can have credentials
 }
 
 // ruleSections has each section after those that its objects depend on.
-var ruleSections = []string{"users", "permissions", "topic_permissions", "kafka_acls", "policies", "parameters"}
+var ruleSections = []string{"users", "vhosts", "permissions", "topic_permissions", "kafka_acls", "policies", "parameters", "global_parameters"}
 
-const vhostLimits = "vhost-limits"
+const (
+	vhostLimits     = "vhost-limits"
+	defaultUser     = "guest"
+	defaultPassword = "guest"
+)
 
 func rulesOf(document map[string]any) (all []rule) {
 	for _, section := range ruleSections {
@@ -45,6 +53,12 @@ func ruleOf(section string, o map[string]any) rule {
 		r.values = map[string]any{"tags": tagsOf(o), "limits": o["limits"]}
 		r.password = text(o, "hashing_algorithm") + text(o, "password_hash")
 		r.scram = show(o["firemq_scram"])
+	case section == "vhosts":
+		r.name = vhostName(name)
+		r.values = metadataOf(o)
+	case section == "global_parameters" && !isHistory(o):
+		r.name = fmt.Sprintf("global parameter '%s'", name)
+		r.secret = show(o["value"])
 	case section == "permissions":
 		r.name = permissionsName(user, vhost)
 		r.values = pick(o, "configure", "write", "read")
@@ -66,9 +80,67 @@ func ruleOf(section string, o map[string]any) rule {
 	case component == kafkaquota.Component:
 		r.name = fmt.Sprintf("Kafka quota '%s' in vhost '%s'", name, vhost)
 		r.values, _ = o["value"].(map[string]any)
+	case isValidLink(o):
+		r.name = fmt.Sprintf("%s '%s' in vhost '%s'", component, name, vhost)
+		r.secret = show(o["value"])
 	}
 	return r
 }
+
+// isValidLink excludes the parameters that an import skips, which a later run would take for deleted.
+func isValidLink(o map[string]any) bool {
+	switch component := text(o, "component"); component {
+	case linkdef.ComponentShovel, linkdef.ComponentUpstream, linkdef.ComponentUpstreamSet:
+		_, err := linkdef.Check(component, text(o, "vhost"), text(o, "name"), jsonobject.Encode(o["value"]))
+		return err == nil
+	}
+	return false
+}
+
+// metadataKeys can be in a vhost's object or in its "metadata", which takes precedence.
+var metadataKeys = []string{"description", "tags", "default_queue_type", "tracing", "protected_from_deletion"}
+
+// metadataOf has only the keys that an export states, because an import keeps the others.
+func metadataOf(vhost map[string]any) map[string]any {
+	nested, _ := vhost["metadata"].(map[string]any)
+	values := map[string]any{}
+	for _, from := range []map[string]any{vhost, nested} {
+		for _, key := range metadataKeys {
+			if from[key] != nil {
+				values[key] = from[key]
+			}
+		}
+	}
+	if values["tags"] != nil {
+		values["tags"] = tagsOf(values)
+	}
+	if kind, ok := values["default_queue_type"].(string); ok {
+		kind = strings.TrimSuffix(strings.TrimPrefix(kind, "rabbit_"), "_queue")
+		if kind == "" || kind == "undefined" {
+			kind = "classic"
+		}
+		values["default_queue_type"] = kind
+	}
+	if values["protected_from_deletion"] == false { // FireMQ exports only true
+		values["protected_from_deletion"] = nil
+	}
+	return values
+}
+
+// hasDefaultPassword verifies the hash as the destination will.
+func (r rule) hasDefaultPassword() bool {
+	if r.section != "users" {
+		return false
+	}
+	name, users := text(r.object, "name"), auth.NewStore()
+	_, err := users.PutUser(auth.User{Name: name, Hash: text(r.object, "password_hash"), Algorithm: auth.Algorithm(text(r.object, "hashing_algorithm"))})
+	if err == nil {
+		_, err = users.Authenticate(name, defaultPassword)
+	}
+	return err == nil
+}
+
+func vhostName(vhost string) string { return fmt.Sprintf("vhost '%s'", vhost) }
 
 func userName(user string) string { return fmt.Sprintf("user '%s'", user) }
 
@@ -100,8 +172,14 @@ func tagsOf(user map[string]any) []string {
 // differencesFrom compares a rule of the source with the destination's. Hashes are salted, so the
 // same password can differ too.
 func (r rule) differencesFrom(destination rule) string {
-	list := differences(r.values, destination.values, allKeys(r.values, destination.values)...)
+	keys := allKeys(r.values, destination.values)
+	if r.section == "vhosts" {
+		keys = allKeys(r.values, nil)
+	}
+	list := differences(r.values, destination.values, keys...)
 	switch {
+	case r.secret != destination.secret:
+		list = append(list, "value")
 	case r.password != destination.password:
 		list = slices.Insert(list, 0, "password hash")
 	case r.scram != destination.scram && r.scram != absent: // otherwise the import keeps them

@@ -3,6 +3,7 @@ package migrate
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -67,4 +68,45 @@ func argumentDifferences(source, destination map[string]any) []string {
 	// The type is compared as a property, because only some declarations have it as an argument.
 	names := slices.DeleteFunc(allKeys(a, b), func(name string) bool { return name == "x-queue-type" })
 	return differences(a, b, names...)
+}
+
+// maxNamed bounds the objects of one kind that reportNewTopology lists.
+const maxNamed = 10
+
+// reportNewTopology names what a later run creates, because an operator may have deleted it. own has
+// the destination's definitions.
+func (m *migration) reportNewTopology(own map[string]any) {
+	for _, section := range []string{"exchanges", "queues", "bindings"} {
+		existing := map[string]bool{}
+		for _, o := range objectsOf(own, section) {
+			existing[topologyName(section, o)] = true
+		}
+		var names []string
+		for _, o := range m.objects(section) {
+			if name := topologyName(section, o); !existing[name] {
+				names = append(names, name)
+			}
+		}
+		if len(names) == 0 {
+			continue
+		}
+		slices.Sort(names)
+		list := strings.Join(names[:min(len(names), maxNamed)], ", ")
+		if len(names) > maxNamed {
+			list += fmt.Sprintf(", and %d more", len(names)-maxNamed)
+		}
+		m.warn("the import creates the %s that the destination lacks, even if they were deleted there (found: %d): %s", section, len(names), list)
+	}
+}
+
+// topologyName is unique within a section.
+func topologyName(section string, o map[string]any) string {
+	if section != "bindings" {
+		return fmt.Sprintf("'%s' in vhost '%s'", o["name"], o["vhost"])
+	}
+	name := fmt.Sprintf("'%s' to %s '%s' with key '%s'", o["source"], o["destination_type"], o["destination"], o["routing_key"])
+	if arguments := show(o["arguments"]); arguments != absent {
+		name += " and arguments " + arguments
+	}
+	return fmt.Sprintf("%s in vhost '%s'", name, o["vhost"])
 }
