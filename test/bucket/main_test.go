@@ -22,6 +22,7 @@ import (
 
 func TestMain(m *testing.M) {
 	buckettest.ClearEnv()
+	brokertest.KeepTempDirOnDisk()
 	os.Exit(brokertest.Main(m.Run))
 }
 

@@ -21,7 +21,10 @@ const timeout = must.Timeout
 
 type object = map[string]any
 
-func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
+func TestMain(m *testing.M) {
+	brokertest.KeepTempDirOnDisk()
+	os.Exit(brokertest.Main(m.Run))
+}
 
 // node is a FireMQ or RabbitMQ process that keeps its ports and data when it is launched again.
 type node struct {

@@ -13,7 +13,10 @@ import (
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
-func TestMain(m *testing.M) { os.Exit(brokertest.Main(m.Run)) }
+func TestMain(m *testing.M) {
+	brokertest.KeepTempDirOnDisk()
+	os.Exit(brokertest.Main(m.Run))
+}
 
 type arguments = map[string]any
 

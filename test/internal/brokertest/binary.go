@@ -21,6 +21,7 @@ import (
 	"github.com/firemq/firemq/internal/leak"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/ports"
+	"github.com/firemq/firemq/internal/vfs"
 )
 
 // Root is the top folder of the repository.
@@ -139,6 +140,13 @@ func Main(run func() int) int {
 		os.Remove(builtPath() + "-clock")
 		return code
 	})
+}
+
+// KeepTempDirOnDisk precedes Main in a package with migrations, which refuse a data directory in memory.
+func KeepTempDirOnDisk() {
+	if vfs.IsVolatile(os.TempDir()) {
+		os.Setenv("TMPDIR", "/var/tmp")
+	}
 }
 
 // Result is how a command ended.
