@@ -23,6 +23,8 @@ type player struct {
 	broker *brokertest.Broker
 	queues map[string]queueState // as of the last settle
 	seen   observations          // in the current step
+
+	keepsOversized bool // see release
 }
 
 type queueState struct {
@@ -35,6 +37,27 @@ type queueState struct {
 	Ready     int    `json:"messages_ready"`
 	Unacked   int    `json:"messages_unacknowledged"`
 	Retained  int    `json:"messages_dlx"`
+
+	ReadyBytes    int `json:"message_bytes_ready"`
+	RetainedBytes int `json:"message_bytes_dlx"`
+}
+
+// retainsTooMuch reports whether retained dead letters exceed a length limit. The programs retain
+// only oversized messages. A publish displaces those at once, but after a policy change or a
+// requeue the retry timer drops them, up to a second later.
+func (q queueState) retainsTooMuch() bool {
+	return q.Retained > 0 &&
+		(q.exceeds("max-length", q.Ready+q.Retained) || q.exceeds("max-length-bytes", q.ReadyBytes+q.RetainedBytes))
+}
+
+// exceeds checks both the argument and the policy key, because the lower value applies.
+func (q queueState) exceeds(key string, amount int) bool {
+	for _, value := range []any{q.Arguments["x-"+key], q.Policy[key]} {
+		if limit, set := value.(float64); set && float64(amount) > limit {
+			return true
+		}
+	}
+	return false
 }
 
 // play returns the results of a step, and the state of all queues after it.
@@ -60,7 +83,8 @@ func (p *player) settle() {
 		before := p.readQueues()
 		for _, q := range p.queues {
 			expiring := q.Ready > 0 && q.Arguments["x-message-ttl"] != nil
-			if q.Consumers > 0 || q.Unacked > 0 || expiring {
+			dropping := !p.keepsOversized && q.retainsTooMuch()
+			if q.Consumers > 0 || q.Unacked > 0 || expiring || dropping {
 				return fmt.Errorf("queue has not settled: %+v", q)
 			}
 		}

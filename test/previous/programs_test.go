@@ -32,11 +32,12 @@ func TestPreviousPrograms(t *testing.T) {
 // playBoth runs a program on two new brokers. It returns the steps up to the first difference,
 // after which the states are no longer comparable, and that difference or "".
 func playBoth(t *testing.T, sides Sides, seed uint64, program []step) (played []step, text string) {
+	r, _ := selected(t)
 	var players [2]*player
 	for i, o := range sides {
 		o.Data = t.TempDir()
 		defer os.RemoveAll(o.Data)
-		players[i] = &player{t: t, broker: brokertest.Start(t, o)}
+		players[i] = &player{t: t, broker: brokertest.Start(t, o), keepsOversized: r.keepsOversized}
 		defer players[i].broker.Stop(t)
 	}
 	var running string // remains set if a step ends the test

@@ -22,6 +22,9 @@ type release struct {
 	// settings are the only ones that the release's list may name. A new setting is no excuse for a
 	// changed default, so these do not grow.
 	settings []string
+	// keepsOversized is set if length limits do not apply to retained oversized messages, in the
+	// release and in the new binary with env.
+	keepsOversized bool
 }
 
 var releases = []release{
@@ -30,7 +33,7 @@ var releases = []release{
 	// The level does not keep offsets, because running consumers could then skip messages.
 	{
 		commit: "c33d6978", version: "0.3.0", env: []string{"FIREMQ_COMPATIBILITY=0.3.0"},
-		settings: []string{"FIREMQ_KEEP_OFFSETS=true"},
+		settings: []string{"FIREMQ_KEEP_OFFSETS=true"}, keepsOversized: true,
 	},
 }
 
