@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/internal/deleted"
@@ -61,6 +62,12 @@ func (tr *Trash) addErased(r *Review, o Object, queues []*Queue, plan []*change)
 	}
 }
 
+// The thresholds of catalog.Deletion.Small and Brief.
+const (
+	smallDeletion = 16 << 10
+	briefLifetime = time.Hour
+)
+
 func (tr *Trash) planKept(by deleter, o Object, queues []*Queue) []*change {
 	r, limits := by.review, tr.limits()
 	isVHost := o.Kind == inventory.VHost
@@ -81,8 +88,11 @@ func (tr *Trash) planKept(by deleter, o Object, queues []*Queue) []*change {
 	d := &catalog.Deletion{
 		ID: tr.account.NewID(), Kind: o.Kind, Name: o.Name, At: tr.b.opt.Now(), By: by.user, Automatic: by.automatic, Empty: !isVHost,
 	}
+	var bytes, oldest int64 = 0, d.At
 	for _, q := range fitting {
 		q.mu.Lock()
+		bytes += q.stored().Total()
+		oldest = min(oldest, int64(q.trash.declaredAt)*1000)
 		if q.usesTrash() {
 			d.Kept = append(d.Kept, q.id)
 			d.Empty = d.Empty && q.storesNothing()
@@ -95,6 +105,8 @@ func (tr *Trash) planKept(by deleter, o Object, queues []*Queue) []*change {
 	if len(d.Kept) == 0 && !isVHost {
 		return nil
 	}
+	d.Small = bytes < smallDeletion
+	d.Brief = d.At-oldest < briefLifetime.Milliseconds()
 	r.allowUndo(d.ID)
 	if int64(len(queues))*queueMemory > limits.Memory {
 		r.limitUndo("The definitions can exceed the memory of the trash, which then keeps nothing of them.")
@@ -185,7 +197,7 @@ func (t *topology) suspend(q *Queue) {
 		const recordMemory = 100
 		q.mu.Lock()
 		q.records.Each(func(e *queue.Entry) {
-			u.Bytes += trash.DiskBytes(1, int64(e.Size))
+			u.Bytes += int64(e.Size) + q.overhead.Of(1)
 			u.Memory += recordMemory
 		})
 		q.mu.Unlock()

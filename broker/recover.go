@@ -323,6 +323,7 @@ func (r *recovery) install(q *recovered) {
 		r.b.log.Error("messages lost: the journal no longer has their segment", "queue", q.name, "vhost", q.vhost, "messages", lost)
 		r.replay.Damage(journal.Damage{Reason: fmt.Sprintf("%d messages of %s are lost with their segment", lost, queueName(q.name, q.vhost))})
 	}
+	q.protect()
 	if q.quorum {
 		q.mark.Mark = mark
 	}

@@ -418,6 +418,9 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 		q.id = transientIDs + t.transientQueues
 		t.transientQueues++
 	}
+	if !t.recovering() {
+		q.trash.declaredAt = uint32(b.opt.Now() / 1000)
+	}
 	q.numbering = browse.NewNumbering()
 	if !q.durable && b.restarted { // the previous run may have had a queue of this name
 		q.numbering.ShiftFrom(1)

@@ -57,6 +57,9 @@ type Trash struct {
 	mu         sync.Mutex          // a leaf
 	queues     trash.Index[*Queue] // those with a bin; guarded by mu
 	nextExpiry int64               // Unix ms before which nothing expires; guarded by mu
+	pins       map[uint64]int64    // see pin; guarded by mu
+
+	graceEnd atomic.Int64 // Unix ms; see restoreGrace
 }
 
 const (
@@ -67,6 +70,8 @@ const (
 	trashHeadroom = 128 << 20
 	// trashSampleBytes is more than publishers can write in a second.
 	trashSampleBytes = 4 << 30
+	// busyInterval is the time between two samples while the trash changes or the disk is nearly full.
+	busyInterval = 100 * time.Millisecond
 )
 
 func newTrash(b *Broker) *Trash {
@@ -151,6 +156,9 @@ func (tr *Trash) signal() {
 // start precedes the first removal after a recovery.
 func (tr *Trash) start() {
 	tr.tryEnable()
+	if tr.account.Usage().Messages > 0 { // a crash or a failover may have interrupted a restore
+		tr.extendGrace()
+	}
 	tr.sample()
 }
 
@@ -160,18 +168,26 @@ func (tr *Trash) tryEnable() {
 	}
 }
 
-// sample updates the bounds. The trash never exceeds the space that publishers still have, so it
-// shrinks as the disk fills.
-func (tr *Trash) sample() trash.Limits {
-	b, limits := tr.b, unboundedTrash()
-	margin := limits.Room
+// space returns the configured bounds, and the disk space that publishers still have.
+func (tr *Trash) space() (limits *trash.Limits, margin int64) {
+	b := tr.b
+	limits = unboundedTrash()
+	margin = limits.Room
 	if tr.opt.Limits != nil {
 		limits.Bytes, limits.Memory, margin = tr.opt.Limits()
 	}
 	if b.opt.DiskSpace != nil && b.store.Durable() {
 		margin = min(margin, b.diskMargin())
 	}
-	limits.Room = max(margin-b.store.Unwritten()-trashHeadroom, 0)
+	return limits, margin - b.store.Unwritten()
+}
+
+// sample updates the bounds. The trash never exceeds the space that publishers still have, so it
+// shrinks as the disk fills.
+func (tr *Trash) sample() trash.Limits {
+	b := tr.b
+	limits, margin := tr.space()
+	limits.Room = max(margin-trashHeadroom, tr.graceRoom(margin), 0)
 	// A message or a transaction can exceed the headroom. With more room, only a huge fanout waits,
 	// and one client must not empty the trash with that.
 	if b.disk.Blocks() && limits.Room < 2*store.MaxAtomicBytes {
@@ -195,11 +211,21 @@ func (tr *Trash) run(quit <-chan struct{}) {
 		}
 		tr.resting.Store(false)
 		tr.tryEnable()
-		limits, used := tr.sample(), tr.account.Usage()
-		if limits.Exceeded(used) || tr.expiryIsDue() {
-			tr.enforce()
-		}
-		interval := 100 * time.Millisecond
+		limits, used := tr.enforceIfNeeded()
+		enforced := time.Now()
+		tr.measure(func() bool {
+			if time.Since(enforced) > busyInterval { // the disk can fill while many entries are read
+				tr.enforceIfNeeded()
+				enforced = time.Now()
+			}
+			select {
+			case <-quit:
+				return false
+			default:
+				return true
+			}
+		})
+		interval := busyInterval
 		if used == before && (used.Bytes == 0 || limits.Room-used.Bytes > trashSampleBytes) {
 			interval = time.Second
 			tr.resting.Store(true)
@@ -207,6 +233,15 @@ func (tr *Trash) run(quit <-chan struct{}) {
 		before = used
 		timer.Reset(interval)
 	}
+}
+
+// enforceIfNeeded returns what it has found before any eviction.
+func (tr *Trash) enforceIfNeeded() (trash.Limits, trash.Usage) {
+	limits, used := tr.sample(), tr.account.Usage()
+	if limits.Exceeded(used) || tr.expiryIsDue() {
+		tr.enforce()
+	}
+	return limits, used
 }
 
 // now is the time that decides about expiry.
@@ -237,13 +272,14 @@ func (tr *Trash) enforce() {
 		q.trash.bin.Entries(func(e trash.Entry, u trash.Usage) {
 			id, endOfSecond := e.ID, e.Last+999
 			candidates = append(candidates, trash.Candidate{
-				Usage: u, VHost: q.vhost, ID: id, Rank: e.Rank, Expires: endOfSecond + q.keepFor(&e.Label),
+				Usage: u, VHost: q.vhost, VHostDeleted: q.trash.vhostDeleted, ID: id, Rank: e.Rank, Expires: endOfSecond + q.keepFor(&e.Label),
 				Evict: func(bytes int64, why trash.Cause) { q.evict(id, bytes, why) },
 			})
 		})
 		q.mu.Unlock()
 	}
 	candidates = append(candidates, tr.objectCandidates()...)
+	tr.applyPins(candidates)
 	now := tr.now()
 	next := tr.account.Enforce(candidates, tr.sample(), now)
 	if next != 0 {

@@ -11,6 +11,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/usage"
 )
 
 // useTrash restarts the broker with the trash on.
@@ -254,7 +255,7 @@ func TestKeepAcknowledged(t *testing.T) {
 }
 
 func TestQueueBoundSparesTheEffectsOfActions(t *testing.T) {
-	n := newTestNode(t).useTrash(TrashOptions{QueueBytes: 4 * (trash.DiskBytes(3, 3) + 20)})
+	n := newTestNode(t).useTrash(TrashOptions{QueueBytes: 4 * (3*(usage.MinOverhead+1) + 50)})
 	n.classic("q")
 	n.put("q", repeated("a", 10))
 	n.purgeAll("q")

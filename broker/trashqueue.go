@@ -16,9 +16,11 @@ type queueTrash struct {
 	bin      *trash.Bin  // nil while it is empty
 	deletion *trash.Mark // the label and time of a deleted queue that is kept; otherwise nil
 	// protected is the queue's next sequence number at the last action that can push messages out.
-	// The bound of each queue does not apply to the earlier ones.
+	// The bound of each queue does not apply to the earlier ones. A start counts as such an action,
+	// because it requeues the unacknowledged messages and continues an interrupted trim.
 	protected    uint64
-	sweeps       int32 // backlogs on their way to the bin, which no checkpoint could find
+	sweeps       int32  // backlogs on their way to the bin, which no checkpoint could find
+	declaredAt   uint32 // Unix time in seconds; 0 for a queue from before the start
 	vhostDeleted bool
 }
 
@@ -111,7 +113,7 @@ func (q *Queue) purgeLabel(c *Conn) trash.Label {
 
 func (q *Queue) exceedsTrash() bool {
 	const packedBytes = 4 // of a message among others of different sizes
-	needed := trash.Usage{Bytes: trash.DiskBytes(q.persistent, q.persistentBytes), Memory: int64(q.persistent) * packedBytes}
+	needed := trash.Usage{Bytes: q.persistentBytes + q.overhead.Of(q.persistent), Memory: int64(q.persistent) * packedBytes}
 	return q.b.trash.limits().Exceeded(needed)
 }
 
@@ -126,9 +128,10 @@ func (q *Queue) keep(t *turn, e *queue.Entry, l *trash.Label) bool {
 		return false
 	}
 	it := trash.Item{Seq: e.Seq, Pos: e.Position(), Size: e.Size, At: uint32(t.now / 1000)}
-	entry := q.trash.bin.Continue(l, it)
+	overhead := q.trashedOverhead(e)
+	entry := q.trash.bin.Continue(l, it, overhead)
 	if entry == nil {
-		entry = q.addToBin(l, it)
+		entry = q.addToBin(l, it, overhead)
 	}
 	t.changes.Trash(q.id, entry, it)
 	if l.Rank == trash.Routine {
@@ -138,12 +141,12 @@ func (q *Queue) keep(t *turn, e *queue.Entry, l *trash.Label) bool {
 	return true
 }
 
-func (q *Queue) addToBin(l *trash.Label, it trash.Item) *trash.Label {
+func (q *Queue) addToBin(l *trash.Label, it trash.Item, overhead trash.Overhead) *trash.Label {
 	// An entry expires as a whole, so it covers only a small part of the time.
 	const maxWindow, windowsPerKeep = 600, 10
 	q.openBin()
 	keep := q.keepFor(l)
-	entry, created := q.trash.bin.Add(l, it, uint32(min(keep/(1000*windowsPerKeep)+1, maxWindow)))
+	entry, created := q.trash.bin.Add(l, it, overhead, uint32(min(keep/(1000*windowsPerKeep)+1, maxWindow)))
 	if created {
 		q.b.trash.expectExpiry(int64(it.At)*1000 + keep)
 	}
@@ -188,7 +191,7 @@ func (q *Queue) recoverTrashed(e queue.Entry, m *trash.Mark) {
 	if m == nil {
 		m = q.trash.deletion
 	}
-	q.addToBin(m.Label, trash.Item{Seq: e.Seq, Pos: e.Pos, Size: e.Size, At: m.At})
+	q.addToBin(m.Label, trash.Item{Seq: e.Seq, Pos: e.Pos, Size: e.Size, At: m.At}, guessedOverhead)
 }
 
 // gone reports whether the queue is deleted and not kept. A replay then drops all its records.

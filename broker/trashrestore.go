@@ -146,9 +146,17 @@ func (tr *Trash) Restore(c *Conn, f TrashFilter, a *Transfer) (TrashRestored, *E
 	if e := x.queue(x.To).err; e != nil {
 		return result, e
 	}
+	var pinned []uint64
+	if !c.review.isDryRun() {
+		pinned = r.selectedIDs()
+	}
+	tr.pin(pinned, true)
 	e = x.selectFrom(r.browser())
 	if e == nil && !result.More {
 		tr.releaseObjects(c, f)
+	}
+	if e == nil && !result.More && result.Failed == 0 {
+		tr.pin(pinned, false)
 	}
 	if result.Scanned == 0 && f.Reason == 0 && f.ID == 0 && !browse.Continues(a.From) {
 		f.Reason = trash.Acknowledged

@@ -22,6 +22,10 @@ type Deletion struct {
 	Empty     bool           `json:"empty,omitempty"`    // a queue, stream or topic without messages
 	Exchange  bool           `json:"exchange,omitempty"` // the exchange Name is deleted too
 	Kept      []uint64       `json:"kept,omitempty"`     // the queues whose contents stay stored
+
+	// Small and Brief only order the evictions, so earlier releases can ignore them.
+	Small bool `json:"small,omitempty"` // its messages take little space
+	Brief bool `json:"brief,omitempty"` // its queues were declared shortly before
 }
 
 // Deleted is a queue, stream, topic or vhost in the trash.

@@ -28,9 +28,6 @@ const (
 	MaxFilled = 10_000
 )
 
-// surplusShare is the fraction of a bound that is evicted together, with one record and one sort.
-const surplusShare = 16
-
 // Estimated bytes, without arguments.
 const (
 	objectMemory     = 600
@@ -294,37 +291,6 @@ func (s *Set) ForgetVHost(vhost string) (queues []uint64) {
 		}
 	}
 	return queues
-}
-
-// Surplus returns the objects to forget because of their number: automatic deletions first, vhosts last,
-// and otherwise the oldest.
-func (s *Set) Surplus() []catalog.Deletion {
-	return append(s.surplus(true, s.empty, MaxEmpty), s.surplus(false, len(s.objects)-s.empty, MaxFilled)...)
-}
-
-func (s *Set) surplus(empty bool, count, limit int) (surplus []catalog.Deletion) {
-	if count <= limit {
-		return nil
-	}
-	var automatic, requested, vhosts []uint64
-	for id, o := range s.objects {
-		switch {
-		case o.Empty != empty:
-		case o.Automatic:
-			automatic = append(automatic, id)
-		case o.Kind == inventory.VHost:
-			vhosts = append(vhosts, id)
-		default:
-			requested = append(requested, id)
-		}
-	}
-	slices.Sort(automatic)
-	slices.Sort(requested)
-	slices.Sort(vhosts)
-	for _, id := range slices.Concat(automatic, requested, vhosts)[:count-limit+limit/surplusShare] {
-		surplus = append(surplus, catalog.Deletion{ID: id})
-	}
-	return surplus
 }
 
 // Candidates returns what an eviction can remove. A vhost gives up its streams one at a time, largest

@@ -23,6 +23,8 @@ type group struct {
 	items             itemSet
 	messages, evicted int
 	bytes             int64  // of the bodies
+	overhead          int64  // of the records beyond their bodies; see Overhead
+	unmeasured        bool   // overhead is partly a guess
 	first, last       uint32 // bounds of Item.At
 	counted           Usage  // its part of the account
 }
@@ -50,7 +52,7 @@ func (g *group) entry() Entry {
 func (b *Bin) recount(g *group) {
 	var now Usage
 	if g.messages > 0 {
-		now = Usage{1, int64(g.messages), DiskBytes(g.messages, g.bytes), groupMemory + g.items.memory()}
+		now = Usage{1, int64(g.messages), g.bytes + g.overhead, groupMemory + g.items.memory()}
 	} else {
 		i, _ := b.index(g.ID)
 		b.groups = slices.Delete(b.groups, i, i+1)
@@ -70,16 +72,19 @@ func (b *Bin) index(id uint64) (int, bool) {
 
 // Add adds a message, and returns the label of its entry. Without an ID, the message joins an entry
 // with an equal label that began less than window seconds earlier.
-func (b *Bin) Add(l *Label, it Item, window uint32) (_ *Label, created bool) {
+func (b *Bin) Add(l *Label, it Item, o Overhead, window uint32) (_ *Label, created bool) {
 	g := b.groupFor(l, it.At, window)
 	created = g == nil
 	if created {
 		g = b.newGroup(*l, it.At)
 	}
+	if o.Guessed && !g.unmeasured {
+		g.unmeasured = true
+		b.account.unmeasured.Store(true)
+	}
 	b.recent = g
 	g.items.add(it)
-	g.messages++
-	g.bytes += int64(it.Size)
+	g.count(it, o)
 	g.first, g.last = min(g.first, it.At), max(g.last, it.At)
 	b.recount(g)
 	return &g.Label, created
@@ -87,21 +92,20 @@ func (b *Bin) Add(l *Label, it Item, window uint32) (_ *Label, created bool) {
 
 // Continue is a faster Add for a message with the label and the time of the previous one. It returns
 // nil if Add is needed. b may be nil.
-func (b *Bin) Continue(l *Label, it Item) *Label {
+func (b *Bin) Continue(l *Label, it Item, o Overhead) *Label {
 	if b == nil {
 		return nil
 	}
 	g := b.recent
-	if g == nil || it.At != g.last || !g.has(l) || !g.items.hasRoom() {
+	if g == nil || it.At != g.last || !g.has(l) || !g.items.hasRoom() || o.Guessed && !g.unmeasured {
 		return nil
 	}
 	g.items.tail = append(g.items.tail, it)
-	g.messages++
-	g.bytes += int64(it.Size)
+	g.count(it, o)
 	if b.batching {
 		return &g.Label
 	}
-	bytes := DiskBytes(1, int64(it.Size))
+	bytes := int64(it.Size) + o.Bytes
 	g.counted.Messages++
 	g.counted.Bytes += bytes
 	b.account.Add(Usage{Messages: 1, Bytes: bytes})
@@ -206,7 +210,7 @@ func (b *Bin) Evict(id uint64, bytes int64, why Cause, free func(Item)) (freed i
 		if freed >= bytes {
 			return false
 		}
-		freed += DiskBytes(1, int64(it.Size))
+		freed += int64(it.Size) + g.meanOverhead()
 		free(it)
 		return true
 	})
@@ -221,6 +225,7 @@ func (b *Bin) remove(g *group, next selector, take func(Item) bool) (n int) {
 			return it.Pos
 		}
 		n++
+		g.overhead -= g.meanOverhead()
 		g.messages--
 		g.bytes -= int64(it.Size)
 		return removed

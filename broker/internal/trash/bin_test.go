@@ -69,9 +69,9 @@ func (m *binModel) add() {
 		}
 		it := Item{Seq: m.next + uint64(i), Pos: 1 + m.rand.Uint64N(1<<40), Size: m.rand.Uint32N(100), At: m.now}
 		l := &labels[m.rand.IntN(len(labels))]
-		label := m.bin.Continue(l, it)
+		label := m.bin.Continue(l, it, Overhead{Bytes: 128})
 		if label == nil {
-			label, _ = m.bin.Add(l, it, 60)
+			label, _ = m.bin.Add(l, it, Overhead{Bytes: 128}, 60)
 		}
 		m.want[it.Seq] = Found{it, label}
 	}
@@ -125,7 +125,7 @@ func (m *binModel) trim() {
 		delete(m.want, it.Seq)
 	})
 	for _, f := range contents(m.bin, Filter{Reason: Expired}) {
-		limit -= DiskBytes(1, int64(f.Size))
+		limit -= int64(f.Size) + 128
 	}
 	if limit < 0 {
 		m.t.Fatalf("the bin exceeds its bound by %d bytes", -limit)

@@ -22,6 +22,8 @@ type Account struct {
 
 	lastID atomic.Uint64
 	left   [Causes]atomic.Uint64
+
+	unmeasured atomic.Bool // see TakeUnmeasured
 }
 
 // Add changes the totals.
@@ -75,13 +77,25 @@ type Candidate struct {
 	Expires int64 // Unix ms
 
 	VHost        string
-	VHostDeleted bool // of an object
+	VHostDeleted bool
+	Pinned       bool // a restore is working on it
 	Indivisible  bool // Evict always removes all of it
 
 	// Evict removes at least that many of Usage.Bytes, oldest first. Everything stands for the whole
 	// candidate. It must update the Account, and tolerate that the candidate is gone.
 	Evict func(bytes int64, why Cause)
 }
+
+// Owner names the holder of a share. All deleted vhosts have one share, because there can be any number
+// of them, and a new vhost can have the name of one.
+func Owner(vhost string, deleted bool) string {
+	if deleted {
+		return ""
+	}
+	return vhost
+}
+
+func (c *Candidate) owner() string { return Owner(c.VHost, c.VHostDeleted) }
 
 // Everything is more bytes than any candidate has.
 const Everything = 1 << 62
@@ -111,12 +125,12 @@ func (a *Account) Enforce(candidates []Candidate, l Limits, now int64) (next int
 	spare := spareByVHost(candidates, l)
 	for i := range candidates {
 		c := &candidates[i]
-		s := spare[c.VHost]
+		s := spare[c.owner()]
 		freed := c.evict(Usage{Entries: min(over.Entries, s.Entries), Bytes: min(over.Bytes, s.Bytes), Memory: min(over.Memory, s.Memory)}, why, s.Bytes)
-		over, spare[c.VHost] = over.minus(freed), s.minus(freed)
+		over, spare[c.owner()] = over.minus(freed), s.minus(freed)
 	}
 	// Only indivisible objects can remain in the way. The vhost that is furthest above its share yields.
-	slices.SortStableFunc(candidates, func(a, b Candidate) int { return cmp.Compare(spare[b.VHost].Bytes, spare[a.VHost].Bytes) })
+	slices.SortStableFunc(candidates, func(a, b Candidate) int { return cmp.Compare(spare[b.owner()].Bytes, spare[a.owner()].Bytes) })
 	for i := range candidates {
 		over = over.minus(candidates[i].evict(over, why, Everything))
 	}
@@ -128,7 +142,7 @@ func (a *Account) Enforce(candidates []Candidate, l Limits, now int64) (next int
 func spareByVHost(candidates []Candidate, l Limits) map[string]Usage {
 	spare := map[string]Usage{}
 	for _, c := range candidates {
-		spare[c.VHost] = spare[c.VHost].minus(c.Negated())
+		spare[c.owner()] = spare[c.owner()].minus(c.Negated())
 	}
 	if parts := 2 * int64(len(spare)); len(spare) > 1 {
 		share := Usage{Entries: l.Entries / parts, Bytes: min(l.Bytes, l.Room) / parts, Memory: l.Memory / parts}
@@ -195,7 +209,10 @@ func sortForEviction(candidates []Candidate, l Limits) {
 		actions[c.ID] = Usage{Entries: u.Entries + c.Entries, Bytes: u.Bytes + c.Bytes, Memory: u.Memory + c.Memory}
 	}
 	for i := range candidates {
-		if c := &candidates[i]; l.Exceeded(actions[c.ID]) {
+		switch c := &candidates[i]; {
+		case c.Pinned:
+			c.Rank = ranks
+		case l.Exceeded(actions[c.ID]):
 			c.Rank = min(c.Rank, Routine)
 		}
 	}

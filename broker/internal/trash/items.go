@@ -17,12 +17,6 @@ type Item struct {
 	At       uint32 // Unix time of the removal, in seconds
 }
 
-// recordBytes estimates what a record takes in addition to the body.
-const recordBytes = 128
-
-// DiskBytes returns the estimated disk space of messages.
-func DiskBytes(messages int, bodies int64) int64 { return bodies + int64(messages)*recordBytes }
-
 // Entry returns the item as a paged entry of its queue.
 func (it Item) Entry() queue.Entry {
 	return queue.Entry{Seq: it.Seq, Pos: it.Pos, Size: it.Size, Journaled: true}
