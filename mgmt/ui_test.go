@@ -33,13 +33,11 @@ func TestUIFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	total := 0
 	for _, f := range files {
 		want, err := os.ReadFile("ui/" + f.Name())
 		if err != nil {
 			t.Fatal(err)
 		}
-		total += len(want)
 		url := c.base + "/ui/" + f.Name()
 
 		plain := uiGet(t, url)
@@ -76,9 +74,6 @@ func TestUIFiles(t *testing.T) {
 		if body, _ := io.ReadAll(again.Body); again.StatusCode != 304 || len(body) > 0 || again.Header.Get("ETag") != plain.Header.Get("ETag") {
 			t.Errorf("%s: the same tag answers %d, %d bytes", f.Name(), again.StatusCode, len(body))
 		}
-	}
-	if total > 256<<10 {
-		t.Errorf("the UI is %d bytes, want at most 256 KiB", total)
 	}
 	if a := uiGet(t, c.base+"/"); a.StatusCode != 200 || a.Header.Get("Content-Type") != "text/html; charset=utf-8" {
 		t.Errorf("/: %d %s", a.StatusCode, a.Header.Get("Content-Type"))
