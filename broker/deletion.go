@@ -30,7 +30,15 @@ type deleter struct {
 }
 
 func (c *Conn) deleter() deleter {
-	return deleter{user: cmp.Or(c.principal, c).User(), review: c.review}
+	return deleter{user: cmp.Or(c.principal, c).actor(), review: c.review}
+}
+
+// actor names the origin of a removal. The connection of the admin socket has no user.
+func (c *Conn) actor() string {
+	if c.User() == "" && c.review != nil {
+		return c.review.By
+	}
+	return c.User()
 }
 
 // planKeep returns the step that precedes the deletion of an object with these queues, or none if the
@@ -285,6 +293,9 @@ func (t *topology) keptQueues(object uint64) (queues []*Queue) {
 
 // forget applies catalog.OpForget.
 func (t *topology) forget(c *change) {
+	if c.Trash != nil { // see saveLedger
+		t.b.trash.loadLedger(c.Trash)
+	}
 	d := c.Deletion
 	_, c.Local.changed = t.deleted.Get(d.ID)
 	if d.Kept == nil {
@@ -312,6 +323,7 @@ func (tr *Trash) forget(why trash.Cause, list ...catalog.Deletion) {
 	if len(list) == 0 {
 		return
 	}
+	defer tr.noteForgotten(why, list)()
 	steps := make([]*change, len(list))
 	for i := range list {
 		steps[i] = &change{Op: catalog.OpForget, Deletion: &list[i]}

@@ -124,6 +124,7 @@ func (r *recovery) restore(s *Snapshot) error {
 	if err := r.restoreQueues(s); err != nil {
 		return err
 	}
+	r.b.trash.loadLedger(&s.Trash)
 	return r.restoreDeleted(s.Deleted)
 }
 
@@ -355,6 +356,8 @@ type Inspection struct {
 	Records  int64
 	Bytes    int64 // of intact records
 
+	Trashed int // messages in the trash, which Queues omits
+
 	Unknown     []UnknownQueue // Open fails if there are any
 	Notices     []string       // see Recovery
 	Complete    bool           // the journal starts with its very first segment
@@ -399,6 +402,7 @@ func Inspect(o Options) (Inspection, error) {
 	slices.SortFunc(in.Queues, func(a, b InspectedQueue) int {
 		return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Name, b.Name))
 	})
+	in.Trashed = int(b.trash.account.Usage().Messages)
 	in.Notices, in.Definitions = r.notices, b.Snapshot()
 	in.Segments, in.Damaged = segments, append(r.replay.Damaged, r.streamDamage...)
 	in.Torn, in.Clean = stats.Recovered.Torn, stats.Recovered.Clean

@@ -24,9 +24,10 @@ type Review struct {
 	// Expired is the part of Lost that has expired while a consumer held it. MaxLost omits it.
 	Expired int
 
-	update   *PolicyUpdate      // the action, if it changes policies
-	undo     TrashUndo          // see Trash.Undo
-	forecast *forecast.Forecast // has the settings after the action; may be nil
+	update   *PolicyUpdate        // the action, if it changes policies
+	undo     TrashUndo            // see Trash.Undo
+	arrivals map[Object]*arrivals // the messages that a previewed transfer adds to queues
+	forecast *forecast.Forecast   // has the settings after the action; may be nil
 }
 
 // Attach subjects the next purge, deletion or transfer of a connection to the review.

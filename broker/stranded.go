@@ -61,6 +61,25 @@ func (r *Review) addStranded(b *Broker, vhost string, change routeChange) {
 		f := forecast.New(b.opt.Now())
 		b.newOutlook(f, vhost, &change).addTo(r)
 		f.Report(r.Add)
+	} else if change.exchange != "" && b.trash.enabled() {
+		r.addExpiring(b, vhost, &change)
+	}
+}
+
+// addExpiring is the part of an outlook that an undo needs: the queues whose waiting messages will
+// expire into the trash, because the change cuts their dead-letter route.
+func (r *Review) addExpiring(b *Broker, vhost string, change *routeChange) {
+	o := b.newOutlook(forecast.New(b.opt.Now()), vhost, change)
+	for _, q := range b.queuesOf(vhost) {
+		route := routeOf(q.settings.Load())
+		if !route.exists || change.deletes(q.name) || !o.reachOf(route).cut {
+			continue
+		}
+		q.mu.Lock()
+		if q.sm.NextExpiry() != 0 && !q.deleted {
+			r.Add(Effect{Object: q.object(), AtRisk: q.sm.Len()})
+		}
+		q.mu.Unlock()
 	}
 }
 

@@ -208,6 +208,7 @@ func (t *topology) apply(c *change) (err error) {
 		t.forget(c)
 	case catalog.OpDeleteVHost:
 		t.end(c, t.deleted.ForgetVHost(v.name)...)
+		t.b.trash.ledger().Seal(v.name, true)
 		c.Local.removed = t.removeHidden(v)
 		c.Local.contents = t.removeVHost(v)
 		if t.recovering() {

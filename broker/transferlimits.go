@@ -129,7 +129,7 @@ func (x *transfer) preview(m *Browsed, pick *picked) {
 	f := x.forecast
 	to := x.futuresOf(f, pick)
 	if f.Guarded() && x.NeedsBodies() && m.Msg != nil && f.AddWithoutLoss(m.Msg, pick.place, to) {
-		x.previewed(m, to)
+		x.previewed(m, pick, to)
 		return
 	}
 	var e *Error
@@ -142,7 +142,7 @@ func (x *transfer) preview(m *Browsed, pick *picked) {
 		x.fail(e)
 		return
 	}
-	x.previewed(m, to)
+	x.previewed(m, pick, to)
 	for _, p := range to {
 		if x.AllowDrops {
 			x.result.Dropped += p.AddWithDrops(m.Msg, pick.place)
@@ -153,7 +153,8 @@ func (x *transfer) preview(m *Browsed, pick *picked) {
 }
 
 // previewed counts a message that the destinations accept.
-func (x *transfer) previewed(m *Browsed, to []*forecast.Queue) {
+func (x *transfer) previewed(m *Browsed, pick *picked, to []*forecast.Queue) {
+	x.noteArrival(m, pick.to)
 	x.result.Done++
 	x.selected[browse.StateOf(m)]++
 	expires := m.Expiry != 0 && (m.Msg == nil || m.Msg.Expiration >= 0)

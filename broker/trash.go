@@ -156,9 +156,7 @@ func (tr *Trash) signal() {
 // start precedes the first removal after a recovery.
 func (tr *Trash) start() {
 	tr.tryEnable()
-	if tr.account.Usage().Messages > 0 { // a crash or a failover may have interrupted a restore
-		tr.extendGrace()
-	}
+	tr.protectInterrupted()
 	tr.sample()
 }
 
@@ -200,6 +198,7 @@ func (tr *Trash) sample() trash.Limits {
 // run enforces the bounds until quit is closed. It visits the entries only if one has to go.
 func (tr *Trash) run(quit <-chan struct{}) {
 	var before trash.Usage
+	ledgerSaved := time.Now()
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for tr.b.store.Durable() && (tr.opt.Enabled != nil || tr.account.Usage().Entries > 0) {
@@ -225,6 +224,7 @@ func (tr *Trash) run(quit <-chan struct{}) {
 				return true
 			}
 		})
+		tr.maintainLedger(&ledgerSaved)
 		interval := busyInterval
 		if used == before && (used.Bytes == 0 || limits.Room-used.Bytes > trashSampleBytes) {
 			interval = time.Second
@@ -282,6 +282,9 @@ func (tr *Trash) enforce() {
 	tr.applyPins(candidates)
 	now := tr.now()
 	next := tr.account.Enforce(candidates, tr.sample(), now)
+	if tr.ledger().Urgent() {
+		tr.saveLedger()
+	}
 	if next != 0 {
 		tr.expectExpiry(max(next, now+int64(len(candidates)))) // a pass over many entries is rare
 	}

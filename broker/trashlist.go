@@ -34,6 +34,7 @@ func (tr *Trash) list(c *Conn, f TrashFilter, sources []*Queue) (entries []Trash
 		q.mu.Unlock()
 	}
 	entries = tr.withObjects(c, f, entries)
+	tr.setEvicted(entries)
 	slices.SortFunc(entries, func(a, b TrashEntry) int { return cmp.Or(cmp.Compare(b.ID, a.ID), strings.Compare(a.Name, b.Name)) })
 	return entries
 }
@@ -129,6 +130,8 @@ func (tr *Trash) Empty(c *Conn, f TrashFilter) (messages int, e *Error) {
 	for _, effect := range tr.emptyObjects(c, f, false) {
 		messages += effect.Lost.Total()
 	}
+	tr.markSeen(nil, tr.selectedRows(c, &f))
+	tr.saveLedger()
 	c.promiseAll()
 	if err := tr.b.store.Sync(max(last, c.changed)); err != nil {
 		return messages, refuse(InternalError, "cannot empty the trash: the journal failed")
@@ -157,6 +160,7 @@ func (q *Queue) countTrashed(f *TrashFilter) (n int) {
 
 // emptyBin removes up to limit messages, and returns the position of the last record. No lock is held.
 func (q *Queue) emptyBin(f *TrashFilter, limit int) (n int, last store.Position) {
+	defer q.b.trash.bracket(trash.Emptied, q.rowsOf(f.Matches)...)()
 	var found []trash.Found
 	var seqs []uint64
 	for after, more := uint64(0), true; more && n < limit; n += len(seqs) {

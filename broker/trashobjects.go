@@ -101,7 +101,6 @@ func (o *keptObject) binned(id uint64) (sum TrashEntry) {
 			if id == 0 || e.ID == id {
 				sum.Messages += e.Messages
 				sum.Bytes += e.Bytes
-				sum.Evicted += e.Evicted
 			}
 		})
 		q.mu.Unlock()
@@ -115,7 +114,6 @@ func (o *keptObject) entry(keep int64) TrashEntry {
 	e.Messages, e.Bytes = o.streamed()
 	e.Messages += binned.Messages
 	e.Bytes += binned.Bytes
-	e.Evicted = binned.Evicted
 	return e
 }
 

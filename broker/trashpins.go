@@ -24,6 +24,21 @@ const (
 
 func (tr *Trash) extendGrace() { tr.graceEnd.Store(tr.b.opt.Now() + restoreGrace.Milliseconds()) }
 
+// protectInterrupted gives the operator time to repeat a restore that a crash or a failover has ended.
+func (tr *Trash) protectInterrupted() {
+	begun := tr.ledger().List(func(r *trash.Row) bool { return r.Begun })
+	if len(begun) == 0 {
+		return
+	}
+	live := tr.liveKeys()
+	for _, r := range begun {
+		if live[trash.KeyOf(r.ID, r.Source())] {
+			tr.extendGrace()
+			tr.pin([]uint64{r.ID}, true)
+		}
+	}
+}
+
 // graceRoom returns trash.Limits.Room during the grace period, and otherwise 0.
 func (tr *Trash) graceRoom(margin int64) int64 {
 	if margin <= graceHeadroom || tr.b.opt.Now() >= tr.graceEnd.Load() {

@@ -104,7 +104,7 @@ func (q *Queue) purgeLabel(c *Conn) trash.Label {
 	if !q.usesTrash() || c.review.permanent() || q.persistent == 0 {
 		return trash.Label{}
 	}
-	l := trash.Label{ID: q.b.trash.account.NewID(), Reason: trash.Purged, Rank: trash.Requested, By: c.User()}
+	l := trash.Label{ID: q.b.trash.account.NewID(), Reason: trash.Purged, Rank: trash.Requested, By: c.actor()}
 	if q.exceedsTrash() { // evicting other purges could not save it
 		l.Rank = trash.Routine
 	}
@@ -125,6 +125,9 @@ func (q *Queue) keep(t *turn, e *queue.Entry, l *trash.Label) bool {
 	tr := q.b.trash
 	if !tr.hasRoom() {
 		tr.account.Count(trash.LowDisk, 1)
+		if l.ID != 0 { // the action may have printed its undo command
+			q.noteLoss(l, t.now, trash.Loss{Why: trash.LowDisk, Messages: 1, First: t.now, Last: t.now})
+		}
 		return false
 	}
 	it := trash.Item{Seq: e.Seq, Pos: e.Position(), Size: e.Size, At: uint32(t.now / 1000)}
@@ -164,7 +167,7 @@ func (q *Queue) keepFor(l *trash.Label) int64 {
 
 func (q *Queue) openBin() {
 	if q.trash.bin == nil {
-		q.trash.bin = trash.NewBin(&q.b.trash.account)
+		q.trash.bin = trash.NewBin(&q.b.trash.account, q.noteLoss)
 		q.b.trash.register(q, true)
 	}
 }
@@ -255,6 +258,9 @@ func (q *Queue) evictAll(ids []uint64, why trash.Cause) {
 
 // evict implements trash.Candidate.Evict for an entry of the bin. No lock is held.
 func (q *Queue) evict(id uint64, bytes int64, why trash.Cause) {
+	if why != trash.TimedOut {
+		defer q.b.trash.bracket(why, q.rowOfEntry(id)...)()
+	}
 	for freed := int64(1); bytes > 0 && freed > 0; bytes -= freed {
 		t := q.b.newTurn()
 		q.mu.Lock()

@@ -18,6 +18,8 @@ type TrashRestored struct {
 	Transferred
 	Objects []Object // that the request has created again
 	Notes   []string // sentences, such as one for each binding that could not be restored
+	// Missing is set by the last request of a restore by ID or by time, if the trash has lost a part of it.
+	Missing *TrashMissing
 }
 
 // trashReader is the trash of one name, as the source of a browser or a transfer.
@@ -122,11 +124,27 @@ func (tr *Trash) Browse(c *Conn, f TrashFilter, a *Browse, each func(m *Browsed,
 // again. It continues like Conn.Transfer, and has its errors. A crash leaves each message in exactly
 // one place.
 func (tr *Trash) Restore(c *Conn, f TrashFilter, a *Transfer) (TrashRestored, *Error) {
-	result := TrashRestored{Transferred: Transferred{Page: Page{Next: a.From}}}
 	f.Unprocessed = true
 	if e := tr.b.refuseDuringAlarm(); e != nil {
-		return result, e
+		return TrashRestored{Transferred: Transferred{Page: Page{Next: a.From}}}, e
 	}
+	if !browse.Continues(a.From) && !c.review.isDryRun() {
+		tr.beginRestore(c, f)
+	}
+	result, e := tr.restore(c, f, a)
+	previewed := c.review != nil && c.review.Stopped
+	sourceGone := e != nil && e.Kind == NotFound && a.To == ""
+	if !result.More && (e == nil || previewed || sourceGone) {
+		tr.compare(c, f, a, &result)
+	}
+	if m := result.Missing; sourceGone && m != nil && !m.Unknown {
+		e = refuse(NotFound, "cannot restore %s: %s", queueName(f.Name, c.vhost.name), m)
+	}
+	return result, e
+}
+
+func (tr *Trash) restore(c *Conn, f TrashFilter, a *Transfer) (TrashRestored, *Error) {
+	result := TrashRestored{Transferred: Transferred{Page: Page{Next: a.From}}}
 	if !browse.Continues(a.From) {
 		if done, e := tr.restoreObjects(c, f, a, &result); done || e != nil {
 			return result, e

@@ -186,6 +186,7 @@ func (s *trashSimulation) compact(string) {
 }
 
 func (s *trashSimulation) checkpoint(string) {
+	s.save() // a restore and an eviction change the ledger
 	_, _, err := s.b.store.Checkpoint(false)
 	s.must(err)
 }

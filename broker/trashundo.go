@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/firemq/firemq/broker/internal/inventory"
@@ -125,6 +126,8 @@ func (tr *Trash) predictUndo(r *Review, effects []Effect) {
 		tr.b.topo.RLock()
 		q := tr.b.topo.storedQueue(e.VHost, name)
 		tr.b.topo.RUnlock()
+		arriving := cmp.Or(r.arrivals[e.Object], new(arrivals))
+		q = cmp.Or(q, arriving.q) // a restore would declare it
 		if e.Deleted && e.Kind == inventory.Exchange {
 			r.undo.Limit("The trash does not keep exchanges or their bindings.")
 		}
@@ -138,8 +141,64 @@ func (tr *Trash) predictUndo(r *Review, effects []Effect) {
 			r.undo.Limit(offByPolicy)
 		default:
 			q.mu.Lock()
-			r.noteMessageUndo(q, 0)
+			r.noteUndoWith(q, arriving, e.Lost.Total() > 0)
 			q.mu.Unlock()
+		}
+	}
+}
+
+// arrivals counts the messages that a transfer would add to a queue, by whether it would store them.
+type arrivals struct {
+	q                 *Queue
+	stored, transient int
+}
+
+// noteArrival counts a previewed message. One that was not read counts as its source's messages suggest.
+func (x *transfer) noteArrival(m *Browsed, queues []*Queue) {
+	r := x.c.review
+	if !r.isDryRun() {
+		return
+	}
+	if r.arrivals == nil {
+		r.arrivals = map[Object]*arrivals{}
+	}
+	for _, q := range queues {
+		a := r.arrivals[q.object()]
+		first := a == nil
+		if first {
+			a = &arrivals{q: q}
+			r.arrivals[q.object()] = a
+		}
+		switch {
+		case q.quorum || m.Msg != nil && m.Msg.Durable():
+			a.stored++
+		case m.Msg != nil:
+			a.transient++
+		case first:
+			a.stored, a.transient = x.from.storedAndTransient()
+		}
+	}
+}
+
+// storedAndTransient counts the queue's messages. No lock is held.
+func (q *Queue) storedAndTransient() (stored, transient int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.persistent, max(q.contents().Messages.Total()-q.persistent, 0)
+}
+
+// noteUndoWith is noteMessageUndo for a queue that is to receive messages. Only those are at risk,
+// unless they displace others. q.mu must be held.
+func (r *Review) noteUndoWith(q *Queue, a *arrivals, displaces bool) {
+	switch {
+	case a.q == nil || q.IsStream() || !q.usesTrash() || q.b.trash.obstacle(r) != "":
+		r.noteMessageUndo(q, 0)
+	case a.stored == 0 && (q.persistent == 0 || !displaces):
+		r.undo.Limit(transientNotKept)
+	default:
+		r.noteUndo(q, 0)
+		if a.transient > 0 {
+			r.undo.Limit(transientNotKept)
 		}
 	}
 }

@@ -60,6 +60,9 @@ func (tr *Trash) restoreObjects(c *Conn, f TrashFilter, a *Transfer, r *TrashRes
 	}
 	if n := o.queues[0].Contents().Messages[inventory.Unacked]; isQueue && n > 0 {
 		r.note("Consumers still hold %s of the deleted queue. Restore it again after they have returned them or disconnected.", inventory.Messages(n))
+		if o.queues[0].grouped {
+			r.note("They then follow the later messages of their groups.")
+		}
 	}
 	if isQueue && name != o.Name {
 		return false, nil
@@ -266,6 +269,7 @@ func (t *topology) restore(id uint64) (changed bool) {
 		return false
 	}
 	if o.Kind == inventory.VHost {
+		t.b.trash.ledger().Seal(o.VHost, false)
 		if err := o.Defs.Grants.Restore(t.b.users); err != nil {
 			t.b.log.Warn("cannot restore a permission of a vhost; set it again", "vhost", o.VHost, "error", err)
 		}
@@ -296,12 +300,19 @@ const restoreVHostTime = 3 * time.Second
 // crash has interrupted. Errors: NotFound, PreconditionFailed, and those of Restore.
 func (tr *Trash) RestoreVHost(name string, id uint64, r *Review) (result TrashRestored, e *Error) {
 	o, e := tr.redeclareVHost(name, id, r, &result)
-	if e != nil {
-		return result, e
+	if e == nil {
+		e = tr.refillVHost(o, &result)
 	}
-	c, e := tr.b.Administer(name)
+	if o != nil && !result.More {
+		result.Missing = tr.missingOfVHost(name, o.ID, r)
+	}
+	return result, e
+}
+
+func (tr *Trash) refillVHost(o *keptObject, result *TrashRestored) *Error {
+	c, e := tr.b.Administer(o.Name)
 	if e != nil {
-		return result, e
+		return e
 	}
 	defer c.Close()
 	deadline := time.Now().Add(restoreVHostTime)
@@ -309,7 +320,7 @@ func (tr *Trash) RestoreVHost(name string, id uint64, r *Review) (result TrashRe
 	for i := 0; i < len(o.queues) && e == nil && !result.More; i++ {
 		q := o.queues[i]
 		if q.hasTrash() {
-			e = tr.refill(c, q, o.ID, deadline, &result)
+			e = tr.refill(c, q, o.ID, deadline, result)
 		}
 		if !q.hasTrash() {
 			drained = append(drained, q.id)
@@ -321,7 +332,7 @@ func (tr *Trash) RestoreVHost(name string, id uint64, r *Review) (result TrashRe
 	} else if drained != nil {
 		tr.forget(trash.Restored, catalog.Deletion{ID: o.ID, Kept: drained})
 	}
-	return result, e
+	return e
 }
 
 // refill moves the messages that were deleted with a vhost from a kept queue to its successor.
@@ -361,6 +372,9 @@ func (tr *Trash) redeclareVHost(name string, id uint64, r *Review, result *Trash
 	defer b.vhostChange.Unlock()
 	found := tr.deletedVHosts(name, id)
 	if len(found) == 0 {
+		if missing := tr.missingOfVHost(name, id, r); missing != nil && missing.Objects > 0 {
+			return nil, refuse(NotFound, "cannot restore vhost '%s': %s", name, missing)
+		}
 		return nil, noDeletedVHost(name)
 	}
 	if e := b.refuseDuringAlarm(); e != nil {

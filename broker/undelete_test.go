@@ -85,6 +85,7 @@ func (n *dirNode) reconnect() {
 }
 
 func (n *dirNode) saveFiles() {
+	n.b.trash.saveLedger() // as in testNode.save
 	s := n.b.Snapshot()
 	n.must(n.b.Commit(&s))
 	n.must(n.files.Save(&s))

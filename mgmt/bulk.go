@@ -94,21 +94,25 @@ func parseBulkCursor(text string) (c bulkCursor, err error) {
 	return c, nil
 }
 
-// matchingEntries returns the purges and deletions of queues that a restore selects, oldest first.
-func (r *request) matchingEntries(in *ops.TrashRestore, f broker.TrashFilter, from uint64) ([]broker.TrashEntry, error) {
-	first, last := f.ID, cmp.Or(f.ID, math.MaxUint64)
-	if in.LastID.Present {
-		var err error
-		last, err = strconv.ParseUint(in.LastID.String(), 10, 64)
-		if err != nil || first == 0 || last < first {
-			return nil, badRequest("last_id needs id, and must not be lower")
-		}
+// lastID returns the end of the range of IDs that begins at first, which is 0 without a range.
+func lastID(in *ops.TrashRestore, first uint64) (uint64, error) {
+	if !in.LastID.Present {
+		return cmp.Or(first, math.MaxUint64), nil
 	}
+	last, err := strconv.ParseUint(in.LastID.String(), 10, 64)
+	if err != nil || first == 0 || last < first {
+		return 0, badRequest("last_id needs id, and must not be lower")
+	}
+	return last, nil
+}
+
+// matchingEntries returns the purges and deletions of queues that a restore selects, oldest first.
+func (r *request) matchingEntries(f broker.TrashFilter, first, last uint64) ([]broker.TrashEntry, error) {
 	expr := f.Name
 	f.Name, f.ID = "", 0
 	entries := slices.DeleteFunc(r.trashIn(r.vars["vhost"], f), func(e broker.TrashEntry) bool {
 		reason := e.Reason.String()
-		return e.Kind != "queue" || reason != "purged" && reason != "deleted" || e.ID < max(first, from) || e.ID > last
+		return e.Kind != "queue" || reason != "purged" && reason != "deleted" || e.ID < first || e.ID > last
 	})
 	slices.Reverse(entries)
 	return keepMatching(entries, expr, func(e broker.TrashEntry) string { return e.Name })
@@ -123,7 +127,11 @@ func (r *request) restoreQueues(in *ops.TrashRestore, f broker.TrashFilter) erro
 	if err != nil {
 		return err
 	}
-	entries, err := r.matchingEntries(in, f, at.id)
+	last, err := lastID(in, f.ID)
+	if err != nil {
+		return err
+	}
+	entries, err := r.matchingEntries(f, max(f.ID, at.id), last)
 	if err != nil {
 		return err
 	}
@@ -154,6 +162,12 @@ func (r *request) restoreQueues(in *ops.TrashRestore, f broker.TrashFilter) erro
 				total.More, at.inner = true, done.Next.String()
 				return nil
 			}
+		}
+		if f.ID != 0 {
+			expr, _ := pattern.Compile(f.Name) // matchingEntries has checked it
+			missing, known := r.trash().MissingAmong(c, f.ID, last, expr.MatchString)
+			missing.Unknown = !known && at.id == 0
+			setMissing(total, &missing)
 		}
 		return nil
 	})

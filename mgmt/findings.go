@@ -68,6 +68,7 @@ func (s *Server) findingSource() *findings.Source {
 func (r *request) findingReader() *findings.Reader {
 	reader := &findings.Reader{VHosts: r.vhosts(), Administrator: r.user.HasTag(tagAdministrator)}
 	reader.Trash = r.readableTrash(broker.TrashFilter{Unprocessed: true})
+	reader.Evictions = r.readableEvictions()
 	if !r.seesAll() {
 		reader.OnlyUser = r.user.Name
 	}

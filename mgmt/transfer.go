@@ -97,7 +97,7 @@ func (r *request) transfer(a *broker.Transfer, in *ops.MessageSelection, allowDr
 	a.Queue, a.Held = name, held
 	return r.act(func(c *broker.Conn) error {
 		done, e := c.Transfer(a)
-		return r.transferred(&done, nil, e, ops.DestinationNotFound)
+		return r.transferred(&broker.TrashRestored{Transferred: done}, e, ops.DestinationNotFound)
 	})
 }
 
@@ -126,29 +126,30 @@ func (r *request) prepareTransfer(a *broker.Transfer, in *ops.MessageSelection, 
 }
 
 // transferred responds with the result. An error after a partial success is a part of that result.
-func (r *request) transferred(done *broker.Transferred, restored *api.Restored, e *broker.Error, ifMissing ops.Code) error {
-	r.preview.Transfer = transferredOf(done, restored, done.Reason) // offerUndo reads it too
+func (r *request) transferred(done *broker.TrashRestored, e *broker.Error, ifMissing ops.Code) error {
+	r.preview.Transfer = transferredOf(done, done.Reason) // offerUndo reads it too
 	if r.review.Stopped {
 		return nil
 	}
-	if e != nil && done.Done == 0 && (restored == nil || r.isPreview()) {
+	if e != nil && done.Done == 0 && (r.preview.Transfer.Restored == nil || r.isPreview()) {
 		return refusal(e).ifMissing(ifMissing)
 	}
 	r.auditDetails = []any{"selected_by", selectedBy(r.parsed), "messages", done.Done}
 	if done.Dropped > 0 {
 		r.auditDetails = append(r.auditDetails, "dropped", done.Dropped)
 	}
-	return r.ok(transferredOf(done, restored, cmp.Or(e, done.Reason)))
+	return r.ok(transferredOf(done, cmp.Or(e, done.Reason)))
 }
 
-func transferredOf(done *broker.Transferred, restored *api.Restored, reason *broker.Error) *api.Transferred {
+func transferredOf(done *broker.TrashRestored, reason *broker.Error) *api.Transferred {
 	v := &api.Transferred{
 		Done: done.Done, Failed: done.Failed, Dropped: done.Dropped, Scanned: done.Scanned,
-		More: done.More, Cursor: done.Next.String(), Selection: done.Selection.String(), Restored: restored,
+		More: done.More, Cursor: done.Next.String(), Selection: done.Selection.String(), Restored: restoredOf(done),
 	}
 	if reason != nil {
 		v.Reason = reason.Text
 	}
+	setMissing(v, done.Missing)
 	return v
 }
 

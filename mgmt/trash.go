@@ -30,6 +30,9 @@ func listTrash(r *request, input input[ops.TrashListQuery]) error {
 	entries, stats := r.readableTrash(f), r.trash().Stats()
 	shown := entries[:min(len(entries), in.Count)]
 	list := ops.Trash{Enabled: stats.Enabled, Keep: stats.Keep, Omitted: len(entries) - len(shown)}
+	if r.seesAll() && stats.Enabled {
+		list.Bytes, list.MaxBytes = &stats.Bytes, &stats.MaxBytes
+	}
 	for _, e := range shown {
 		list.Entries = append(list.Entries, ops.TrashEntry{
 			ID: e.ID, Object: objectOf(e.Object), Reason: e.Reason.String(), NoDestination: e.NoDestination, By: e.By,
@@ -139,7 +142,7 @@ func restoreTrash(r *request, input input[ops.TrashRestore]) error {
 	a.Queue = f.Name
 	return r.act(func(c *broker.Conn) error {
 		done, e := r.trash().Restore(c, f, a)
-		return r.transferred(&done.Transferred, restoredOf(&done), e, ops.NotInTrash)
+		return r.transferred(&done, e, ops.NotInTrash)
 	})
 }
 
@@ -155,7 +158,7 @@ func restoreVHost(r *request, input input[ops.DeletedVHost]) error {
 	if r.review.Stopped { // a vhost without messages has something to restore too
 		done.Objects = []broker.Object{{Kind: "vhost", VHost: r.vars["vhost"], Name: r.vars["vhost"]}}
 	}
-	return r.transferred(&done.Transferred, restoredOf(&done), e, ops.NotInTrash)
+	return r.transferred(&done, e, ops.NotInTrash)
 }
 
 func restoredOf(done *broker.TrashRestored) *api.Restored {
@@ -167,6 +170,33 @@ func restoredOf(done *broker.TrashRestored) *api.Restored {
 		restored.Objects = append(restored.Objects, objectOf(o))
 	}
 	return restored
+}
+
+// setMissing also sets Reason, which is how clients of earlier releases recognize an incomplete action.
+func setMissing(result *api.Transferred, m *broker.TrashMissing) {
+	if m == nil || !m.Any() {
+		return
+	}
+	result.Missing = &api.Missing{Messages: m.Messages, Objects: m.Objects, AtLeast: m.AtLeast || m.Unknown, Reason: m.String()}
+	result.Reason = cmp.Or(result.Reason, result.Missing.Reason)
+}
+
+// readableEvictions returns the early evictions that the user may see.
+func (r *request) readableEvictions() (list []broker.TrashEviction) {
+	listed := map[string]bool{}
+	for _, e := range r.trash().Evictions(nil) {
+		switch {
+		case e.VHostDeleted && r.user.HasTag(tagAdministrator):
+			list = append(list, e)
+		case !e.VHostDeleted && !listed[e.VHost]:
+			listed[e.VHost] = true
+			if c, refused := r.connectTo(e.VHost); refused == nil {
+				list = append(list, r.trash().Evictions(c)...)
+				c.Close()
+			}
+		}
+	}
+	return list
 }
 
 func emptyTrash(r *request, input input[ops.TrashErasure]) error {

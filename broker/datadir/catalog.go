@@ -146,7 +146,7 @@ func rebase(file, catalog *broker.Snapshot) {
 	type key struct{ vhost, name string }
 	file.Directory, file.Position, file.NextQueueID = catalog.Directory, catalog.Position, catalog.NextQueueID
 	file.Unverified, file.Omitted = false, nil
-	file.Deleted = catalog.Deleted
+	file.Deleted, file.Trash = catalog.Deleted, catalog.Trash
 	unmatched := make(map[key]uint64, len(catalog.Queues))
 	for _, q := range catalog.Queues {
 		unmatched[key{q.VHost, q.Name}] = q.ID

@@ -16,6 +16,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/internal/catalog"
+	"github.com/firemq/firemq/broker/internal/trash"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/vfs"
@@ -93,6 +94,9 @@ type own struct {
 
 	Deleted []catalog.Deleted `json:"deleted,omitempty"`
 
+	LastTrashID uint64      `json:"last_trash_id,omitempty"`
+	TrashLosses []trash.Row `json:"trash_losses,omitempty"`
+
 	// Args holds the arguments of exchanges, queues and bindings as field tables, in
 	// their order here: JSON alone loses the types of numbers.
 	ExchangeArgs, QueueArgs, BindingArgs [][]byte
@@ -166,6 +170,12 @@ func Encode(w io.Writer, s *broker.Snapshot) error {
 	if len(o.Deleted) > 0 {
 		rowsOf(d, "deleted", slices.Values(o.Deleted))
 	}
+	if s.Trash.LastID != 0 {
+		d.value("last_trash_id", s.Trash.LastID)
+	}
+	if len(s.Trash.Rows) > 0 {
+		rowsOf(d, "trash_losses", slices.Values(s.Trash.Rows))
+	}
 	d.value("checksum", o.checksum())
 	if len(s.Users.Reviewed) > 0 {
 		listOf(d, "reviewed_permissions", s.Users.Reviewed, as)
@@ -235,6 +245,7 @@ func Decode(p []byte) (broker.Snapshot, error) {
 	s.Users.Reviewed = o.Reviewed
 	s.BoundExchanges = o.Bound
 	s.Deleted = o.Deleted
+	s.Trash = trash.Notes{LastID: o.LastTrashID, Rows: o.TrashLosses}
 	for _, v := range f.VHosts {
 		s.VHosts = append(s.VHosts, v.Name)
 		if m := v.meta(); !m.Empty() {

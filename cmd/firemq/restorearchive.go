@@ -46,6 +46,7 @@ func reportRestored(t terminal, data, prefix, suffix string) error {
 		messages += q.Messages
 	}
 	fmt.Fprintf(t.out, "%s%s and %s%s.\n", prefix, count(len(report.Queues), "queue"), count(messages, "message"), suffix)
+	printTrashed(t, report.Trashed)
 	segments, bytes := report.Offloaded.Totals()
 	printOffloaded(t, report.Offloaded.Bucket(), segments, bytes)
 	for _, d := range report.Damaged {
@@ -55,6 +56,12 @@ func reportRestored(t terminal, data, prefix, suffix string) error {
 		return errors.New("the journal or a stream was damaged before the backup; a broker skips the damaged records")
 	}
 	return nil
+}
+
+func printTrashed(t terminal, messages int) {
+	if messages > 0 {
+		fmt.Fprintf(t.out, "The trash has %s more.\n", count(messages, "message"))
+	}
 }
 
 func printOffloaded(t terminal, url string, segments int, bytes int64) {

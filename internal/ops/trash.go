@@ -94,10 +94,13 @@ type DeletedVHost struct {
 
 // Trash lists the entries that a user may read, newest first.
 type Trash struct {
-	Enabled bool         `json:"enabled"`
-	Keep    int64        `json:"keep"` // ms
-	Entries []TrashEntry `json:"entries"`
-	Omitted int          `json:"entries_omitted"`
+	Enabled bool  `json:"enabled"`
+	Keep    int64 `json:"keep"` // ms
+	// Only a user who may monitor the broker gets the disk space of the whole trash, and its current limit.
+	Bytes    *int64       `json:"bytes,omitempty"`
+	MaxBytes *int64       `json:"max_bytes,omitempty"`
+	Entries  []TrashEntry `json:"entries"`
+	Omitted  int          `json:"entries_omitted"`
 }
 
 // TrashEntry is a group of removed messages, or a deleted object. Times are in Unix ms.

@@ -137,6 +137,9 @@ type Transferred struct {
 	Selection string `json:"selection,omitempty"`
 
 	Restored *Restored `json:"restored,omitempty"`
+	// Missing is in the last response of an incomplete restore. Reason then repeats its text, unless a
+	// message has failed.
+	Missing *Missing `json:"missing,omitempty"`
 }
 
 // PurgedHeader holds the number of removed messages in the response to a purge.

@@ -40,3 +40,11 @@ type Restored struct {
 	Objects []Object `json:"objects"`
 	Notes   []string `json:"notes"` // sentences
 }
+
+// Missing is the part of a restore's selection that the trash no longer has.
+type Missing struct {
+	Messages int    `json:"messages"`
+	Objects  int    `json:"objects"`  // deleted queues, streams, topics or vhosts whose definitions are gone
+	AtLeast  bool   `json:"at_least"` // more can be missing, or nothing is known of the selected ID
+	Reason   string `json:"reason"`   // says what is missing and why
+}

@@ -1,12 +1,12 @@
 // The Trash page: removed messages and deleted objects.
 import { get, path } from "./api.js";
 import { OPTIONAL, actionColumn, size, text } from "./columns.js";
-import { anchor, badge, button, buttonRow, card, date, duration, fill, h, heading, num, plural, table } from "./dom.js";
+import { anchor, badge, button, buttonRow, bytes, card, date, duration, fill, h, heading, num, plural, table } from "./dom.js";
 import { dialog, form, without } from "./form.js";
 import { fetchFull } from "./messages.js";
 import { SHOWN, messageRow, messageTable } from "./messagetable.js";
 import { previewDialog } from "./preview.js";
-import { describeRestored, keepTime, restore, trashRequest, withoutDropsHint } from "./undo.js";
+import { describeRestored, describeShortfall, keepTime, restore, trashRequest } from "./undo.js";
 
 /** @typedef {import("./undo.js").Step} Step */
 
@@ -22,7 +22,7 @@ function restoreDialog(step) {
     request: (v) => trashRequest("restore", step, { ...without(v), limit: ALL }),
     details: ({ transfer: t }) => [
       ...describeRestored(t.restored, "will be restored"), `${t.more ? "At least " : ""}${plural(t.done, "message")} will be restored.`,
-      t.failed > 0 && `${num(t.failed)} cannot be restored:`, t.reason && withoutDropsHint(t.reason),
+      t.failed > 0 && `${num(t.failed)} cannot be restored:`, ...describeShortfall(t, ""),
     ].filter(Boolean),
     perform: (_request, _shown, progress, v) => restore([{ ...step, ...without(v) }], progress),
     done: (result) => result,
@@ -90,13 +90,15 @@ export function trash(ctx) {
       const value = ctx.query.get(name) ?? "";
       return [name, (type === "datetime-local" && new Date(value).toJSON()) || value];
     })));
-    const { enabled, keep, entries, entries_omitted: omitted } = await get(`/trash${ctx.scope}`, filter, signal);
+    const found = await get(`/trash${ctx.scope}`, filter, signal);
+    const { enabled, keep, entries, entries_omitted: omitted } = found;
+    const usage = found.max_bytes === undefined ? "" : ` The trash uses ${bytes(found.bytes)} of ${bytes(found.max_bytes)}.`;
     const stepOf = (e) => ({ vhost: e.vhost, id: e.id, ...filter, source: e.name, held: e.type === "exchange" });
     const actionsOf = (e) => {
       if (e.type === "vhost") return actions({ vhost: e.vhost, id: e.id }, false);
       return e.vhost_deleted ? "Restore its vhost first." : actions(stepOf(e), e.type !== "topic" && e.messages > 0);
     };
-    fill(note, enabled ? `Stored messages that left a durable queue unprocessed, and deleted queues, streams and vhosts, are kept for up to ${keepTime(keep)}.`
+    fill(note, enabled ? `Stored messages that left a durable queue unprocessed, and deleted queues, streams and vhosts, are kept for up to ${keepTime(keep)}.${usage}`
       : "The trash is off. It needs a data directory and the broker's setting --trash-keep.");
     fill(list, table("Entries", [
       { title: "ID", class: "optional", cell: (e) => String(e.id) },
@@ -119,7 +121,7 @@ export function trash(ctx) {
     content: [
       heading(h("h1", {}, "Trash")),
       card("", note, form(fields, [{ text: "Filter", kind: "", run: apply }], { label: "Filter the trash" }), foot),
-      h("section", { class: "card flush" }, list),
+      h("section", { class: "card flush trash" }, list),
     ],
   };
 }

@@ -42,7 +42,7 @@ export async function restore(steps, progress) {
         last = await post(where, body);
         done += last.done;
         sentences.push(...describeRestored(last.restored, "is back"));
-        if (last.reason) problems.add(`Others stay in the trash: ${withoutDropsHint(last.reason)}`);
+        for (const problem of describeShortfall(last, "Others stay in the trash: ")) problems.add(problem);
       }
     } catch (e) {
       problems.add(e.message);
@@ -55,7 +55,18 @@ export async function restore(steps, progress) {
 }
 
 /** The UI never restores at the cost of other messages. @param {string} reason */
-export const withoutDropsHint = (reason) => reason.replace(/add --allow-drops \(.*\)$/, "restore to another queue.");
+const withoutDropsHint = (reason) => reason.replace(/add --allow-drops \(.*\)$/, "restore to another queue.");
+
+/**
+ * Returns sentences about the messages that a restore has left in the trash, or has not found there.
+ * @param {{ reason?: string, missing?: { reason: string } }} result @param {string} prefix It precedes the reason of a failure.
+ */
+export function describeShortfall({ reason, missing }, prefix) {
+  const sentences = [];
+  if (reason && reason !== missing?.reason) sentences.push(prefix + withoutDropsHint(reason));
+  if (missing) sentences.push(`The restore is incomplete: ${missing.reason}.`);
+  return sentences;
+}
 
 /** Joins the steps that several requests have returned for one queue. @param {Undo[]} undos */
 function stepsOf(undos) {

@@ -63,6 +63,28 @@ test("an undo stops at a full queue, and can be repeated", async (t) => {
   assert.equal((await queue("capped")).messages, 3);
 });
 
+test("an incomplete undo says what is missing", async (t) => {
+  const page = await open(t, { hash: `#${await filled("erased")}` });
+  await button(page, "Purge").click();
+  await confirm(page, "3 messages", "Purge");
+  await toast(page, "Purged.");
+  await api("POST", "/trash/%2F/empty", { source: "erased" });
+  await button(page, "Undo").click();
+  await toast(page, /0 messages restored. The restore is incomplete: the trash has lost 3 messages of the selection, because the entry was erased/);
+  await api("DELETE", "/queues/%2F/erased?permanent=true");
+});
+
+test("the page shows the size of the trash, and one line for each entry", async (t) => {
+  await api("DELETE", `${await filled("compact")}/contents`);
+  const page = await open(t, { hash: "#/trash" });
+  await page.setViewportSize({ width: 1300, height: 800 });
+  await page.getByText(/The trash uses \d.* of \d/).waitFor();
+  const row = await page.getByRole("row").filter({ hasText: "compact" }).boundingBox();
+  assert.ok(row.height < 60, `a row is ${row.height} pixels high`);
+  await checkPage(page, "trash-size");
+  await api("DELETE", "/queues/%2F/compact?permanent=true");
+});
+
 test("the page browses, restores and erases", async (t) => {
   await api("DELETE", `${await filled("orders")}/contents`);
   const jobs = await filled("jobs");

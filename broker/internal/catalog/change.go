@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/firemq/firemq/broker/internal/topics"
+	"github.com/firemq/firemq/broker/internal/trash"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/acl"
@@ -65,6 +66,9 @@ type Change[L any] struct {
 	Paused    bool       `json:"paused,omitempty"`
 	ACLs      []*acl.ACL `json:"acls,omitempty"`
 	Deletion  *Deletion  `json:"deletion,omitempty"`
+	// Trash has changes of the trash's ledger, in an OpForget for the ID 0. Earlier releases find no
+	// such object, and ignore the record.
+	Trash *trash.Notes `json:"trash,omitempty"`
 
 	// WasBound makes an OpDeclareExchange the record of an auto-delete exchange's first binding.
 	// Earlier releases take it for a repeated declaration.

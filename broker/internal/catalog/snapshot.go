@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 
 	"github.com/firemq/firemq/broker/internal/topics"
+	"github.com/firemq/firemq/broker/internal/trash"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/acl"
 	"github.com/firemq/firemq/route"
@@ -42,6 +43,8 @@ type Snapshot struct {
 	BoundExchanges [][2]string
 	// Deleted has the objects in the trash. Its type is internal to FireMQ.
 	Deleted []Deleted
+	// Trash has the trash's highest ID and its losses. Its type is internal to FireMQ.
+	Trash trash.Notes
 
 	// Warnings describe the unsupported contents of a document. Recovery logs them.
 	Warnings []string

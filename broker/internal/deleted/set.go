@@ -121,6 +121,7 @@ func (s *Set) Add(d catalog.Deleted) {
 	}
 	s.objects[d.ID] = o
 	s.names.Add(o.Name, o)
+	s.account.Ledger.Used(d.ID)
 	s.account.Add(o.usage())
 	if o.Empty {
 		s.empty++

@@ -11,6 +11,7 @@ import (
 // Bin is the trash of one queue. The queue's lock guards it.
 type Bin struct {
 	account  *Account
+	onLoss   LossFunc
 	groups   []*group       // in ascending ID; none is empty
 	recent   *group         // of the last Add; may be nil
 	routine  [reasons]int64 // the disk space that counts toward the queue's bound
@@ -20,20 +21,23 @@ type Bin struct {
 // group is an entry with its messages. Its Label is immutable.
 type group struct {
 	Label
-	items             itemSet
-	messages, evicted int
-	bytes             int64  // of the bodies
-	overhead          int64  // of the records beyond their bodies; see Overhead
-	unmeasured        bool   // overhead is partly a guess
-	first, last       uint32 // bounds of Item.At
-	counted           Usage  // its part of the account
+	items       itemSet
+	messages    int
+	bytes       int64  // of the bodies
+	overhead    int64  // of the records beyond their bodies; see Overhead
+	unmeasured  bool   // overhead is partly a guess
+	first, last uint32 // bounds of Item.At
+	counted     Usage  // its part of the account
 }
 
 // groupMemory includes a share of the Bin, and the temporary memory of lists and evictions.
 const groupMemory = 512
 
+// LossFunc is called when messages have left an entry without being restored. entryLast is Entry.Last.
+type LossFunc func(l *Label, entryLast int64, loss Loss)
+
 // NewBin returns an empty bin.
-func NewBin(a *Account) *Bin { return &Bin{account: a} }
+func NewBin(a *Account, onLoss LossFunc) *Bin { return &Bin{account: a, onLoss: onLoss} }
 
 // Empty reports whether the bin has no message. b may be nil.
 func (b *Bin) Empty() bool { return b == nil || len(b.groups) == 0 }
@@ -43,7 +47,7 @@ func (l *Label) bounded() bool { return l.Rank == Routine && l.Reason <= MaxLeng
 
 func (g *group) entry() Entry {
 	return Entry{
-		Label: g.Label, Messages: g.messages, Bytes: g.bytes, Evicted: g.evicted,
+		Label: g.Label, Messages: g.messages, Bytes: g.bytes,
 		First: int64(g.first) * 1000, Last: int64(g.last) * 1000,
 	}
 }
@@ -168,6 +172,7 @@ func (b *Bin) newGroup(l Label, at uint32) *group {
 	if l.ID == 0 {
 		l.ID = b.account.NewID()
 	}
+	b.account.Ledger.Used(l.ID)
 	g := &group{Label: l, first: at, last: at}
 	i, _ := b.index(l.ID)
 	b.groups = slices.Insert(b.groups, i, g)
@@ -183,6 +188,18 @@ func (b *Bin) Entries(visit func(Entry, Usage)) {
 	for _, g := range b.groups {
 		visit(g.entry(), g.counted)
 	}
+}
+
+// Entry returns one of the Entries. b may be nil.
+func (b *Bin) Entry(id uint64) (_ Entry, found bool) {
+	if b == nil {
+		return Entry{}, false
+	}
+	i, found := b.index(id)
+	if !found {
+		return Entry{}, false
+	}
+	return b.groups[i].entry(), true
 }
 
 // Trim enforces the bound of one queue and reason. It passes each evicted message to free.
@@ -206,7 +223,7 @@ func (b *Bin) Evict(id uint64, bytes int64, why Cause, free func(Item)) (freed i
 		return 0
 	}
 	g := b.groups[i]
-	n := b.remove(g, between(0, g.items.stepEnd(0)), func(it Item) bool {
+	b.remove(g, between(0, g.items.stepEnd(0)), why, func(it Item) bool {
 		if freed >= bytes {
 			return false
 		}
@@ -214,26 +231,31 @@ func (b *Bin) Evict(id uint64, bytes int64, why Cause, free func(Item)) (freed i
 		free(it)
 		return true
 	})
-	g.evicted += n
-	b.account.Count(why, n)
 	return freed
 }
 
-func (b *Bin) remove(g *group, next selector, take func(Item) bool) (n int) {
+func (b *Bin) remove(g *group, next selector, why Cause, take func(Item) bool) {
+	loss := Loss{Why: why, First: math.MaxInt64}
 	g.items.edit(next, func(it Item) uint64 {
 		if !take(it) {
 			return it.Pos
 		}
-		n++
+		loss.Messages++
+		loss.First = min(loss.First, int64(it.At)*1000)
+		loss.Last = max(loss.Last, int64(it.At)*1000)
 		g.overhead -= g.meanOverhead()
 		g.messages--
 		g.bytes -= int64(it.Size)
 		return removed
 	})
-	if n > 0 {
-		b.recount(g)
+	if loss.Messages == 0 {
+		return
 	}
-	return n
+	b.recount(g)
+	b.account.Count(why, loss.Messages)
+	if why != Restored {
+		b.onLoss(&g.Label, int64(g.last)*1000, loss)
+	}
 }
 
 // Remove calls take for the messages with these ascending sequence numbers, and removes those for
@@ -247,7 +269,7 @@ func (b *Bin) Remove(seqs []uint64, why Cause, take func(Item) bool) {
 		next = between(first, last)
 	}
 	for i := len(b.groups) - 1; i >= 0; i-- { // a group can go
-		b.account.Count(why, b.remove(b.groups[i], next, take))
+		b.remove(b.groups[i], next, why, take)
 	}
 }
 

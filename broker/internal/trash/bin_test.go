@@ -43,7 +43,7 @@ type binModel struct {
 func TestBinMatchesAModel(t *testing.T) {
 	seeded.Each(t, 10, 200, func(t *testing.T, seed uint64) {
 		m := &binModel{t: t, rand: rand.New(rand.NewPCG(seed, 0)), want: map[uint64]Found{}, next: 1, now: 1000}
-		m.bin = NewBin(&m.account)
+		m.bin = NewBin(&m.account, func(*Label, int64, Loss) {})
 		steps := []func(){m.add, m.add, m.remove, m.relocate, m.trim}
 		for range 25 {
 			steps[m.rand.IntN(len(steps))]()

@@ -18,6 +18,8 @@ func (u Usage) Negated() Usage { return Usage{-u.Entries, -u.Messages, -u.Bytes,
 
 // Account has the totals of a broker's trash. It is safe for concurrent use.
 type Account struct {
+	Ledger Ledger
+
 	entries, messages, bytes, memory atomic.Int64
 
 	lastID atomic.Uint64

@@ -1,5 +1,5 @@
 // Package trash keeps the positions of messages that have left their queues, and decides which of
-// them to give up. It has no locks, no clock and no I/O.
+// them to give up. It has no clock and no I/O, and only the Ledger has a lock.
 //
 // A message in the trash is still a live target of its journal record, under its queue's id and its
 // sequence number. A Mark takes the place of the settle record, which follows when the message is
@@ -88,7 +88,7 @@ type Entry struct {
 	Bytes            int64 // of the bodies
 	First, Last      int64 // Unix ms of the removals
 	KeptUntil        int64 // Unix ms
-	Evicted          int   // messages that the entry has lost since the broker started
+	Evicted          int   // messages that a bound has removed from the entry
 	SourceDeleted    bool
 	VHostDeleted     bool // only administrators may see it
 }
@@ -125,7 +125,7 @@ func (f *Filter) overlaps(first, last int64) bool {
 // Cause is why something has left the trash.
 type Cause uint8
 
-// The causes.
+// The causes. The definitions store these numbers.
 const (
 	Restored    Cause = iota
 	Emptied           // by an operator, or by the permanent deletion of its source

@@ -67,6 +67,7 @@ var severities = map[string]string{
 	"delivery-rate-reached":              api.Warning,
 	"disk-low":                           api.Warning,
 	"dropped-messages-in-trash":          api.Warning,
+	"trash-evicted-early":                api.Warning,
 	"expiry-disabled":                    api.Warning,
 	"federation-link-failing":            api.Warning,
 	"federation-message-refused":         api.Warning,

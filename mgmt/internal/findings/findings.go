@@ -66,6 +66,7 @@ type Reader struct {
 	Transactions func(vhost string) []api.KafkaTransaction
 	Groups       func(vhost string) iter.Seq[stats.KafkaGroup]
 	Trash        []broker.TrashEntry
+	Evictions    []broker.TrashEviction
 }
 
 // Links lists the shovels and federation links of all vhosts.
@@ -86,6 +87,7 @@ func (s *Source) Report(r *Reader, patience time.Duration, now time.Time) ops.Re
 	d.kafkaLag(r)
 	d.droppedToTrash(r.Trash)
 	d.defaultPasswords()
+	d.evictedFromTrash(r.Evictions)
 	return d.report(r.VHosts)
 }
 

@@ -2,6 +2,7 @@ package findings
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/firemq/firemq/broker"
@@ -52,4 +53,17 @@ func sumDrops(entries []broker.TrashEntry) (sums []*broker.TrashEntry) {
 		sum.KeptUntil = min(sum.KeptUntil, e.KeptUntil)
 	}
 	return sums
+}
+
+// evictedFromTrash reports the purges and deletions that cannot be undone completely, the newest first.
+func (d *doctor) evictedFromTrash(evictions []broker.TrashEviction) {
+	for _, e := range slices.Backward(evictions) {
+		d.find(api.Finding{
+			Code: "trash-evicted-early", Kind: string(e.Kind), VHost: e.VHost, Name: e.Name,
+			Summary: "A purge or a deletion can no longer be undone completely.",
+			Cause:   fmt.Sprintf("Entry %d of the trash lost %s %s ago, because %s.", e.ID, e.Missing.What(), lasted(d.since(e.At)), e.Missing.Why()),
+			Action: "If you need the messages, restore the rest now and take the others from a backup. " +
+				"Otherwise empty the entry, or wait until it expires. Either ends this finding.",
+		}, trashPage)
+	}
 }

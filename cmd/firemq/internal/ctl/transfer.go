@@ -231,6 +231,7 @@ func (v *transfer) sendBatches(args []string, body *ops.MessageSelection) (api.T
 		total.Scanned += r.Scanned
 		total.More, total.Cursor, total.Selection = r.More, r.Cursor, r.Selection
 		total.Reason = cmp.Or(total.Reason, r.Reason)
+		total.Missing = r.Missing
 		if r.Restored != nil {
 			total.Restored = cmp.Or(total.Restored, new(api.Restored))
 			total.Restored.Objects = append(total.Restored.Objects, r.Restored.Objects...)
@@ -274,6 +275,12 @@ func (v *transfer) warnOfMissing(r *api.Transferred) {
 // failure decides the exit status, for every output format and for a dry run.
 func (v *transfer) failure(r *api.Transferred) error {
 	switch {
+	case r.Missing != nil && r.Reason == r.Missing.Reason:
+		return fmt.Errorf("the restore is incomplete: %s, and %s", v.progress(r), printable(r.Reason))
+	case r.Missing != nil:
+		others := *r
+		others.Missing = nil
+		return fmt.Errorf("%w. Also, %s", v.failure(&others), printable(r.Missing.Reason))
 	case r.Failed > 0:
 		return fmt.Errorf("%s, %d left: %s", v.progress(r), r.Failed, printable(r.Reason))
 	case r.Reason != "":

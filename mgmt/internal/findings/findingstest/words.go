@@ -158,6 +158,10 @@ var findings = map[string]words{
 		`3 messages exceeded the delivery limit, the last one 10 seconds ago\. The trash keeps the oldest for up to 23 hours\.`,
 		`Fix the consumers, then run "firemq ctl trash restore --reason delivery_limit --since 2025-01-31T07:00:00Z NAME". ` +
 			`If the messages are not needed, run "firemq ctl trash empty --reason delivery_limit --since 2025-01-31T07:00:00Z --until 2025-01-31T07:59:50Z NAME".`},
+	"trash-evicted-early": {api.Warning, "queue", `A purge or a deletion can no longer be undone completely\.`,
+		`Entry 1 of the trash lost \d+ messages \d+ seconds? ago, because the trash exceeded --trash-size\.`,
+		"If you need the messages, restore the rest now and take the others from a backup. " +
+			"Otherwise empty the entry, or wait until it expires. Either ends this finding."},
 	"dead-letters-unroutable": {api.Warning, "queue", `Messages dead-lettered from this queue are lost\.`,
 		`Nothing is bound to its dead-letter exchange '(amq\.fanout)?', or the queue named by its dead-letter routing key does not exist\.`, unbound},
 	"message-unreadable": {api.Critical, "queue", `The queue cannot read its next message from disk\..+`, `Reading the message with sequence number 1 failed: .+`,
