@@ -91,7 +91,7 @@ func (d *Dir) load(skipFile bool) (*source, error) {
 	var catalog, file broker.Snapshot
 	var err error
 	if copied != nil {
-		catalog, err = decoded.decode(copied, sum)
+		catalog, err = decoded.decode(copied, sum, decodeSaved)
 		if err != nil {
 			return nil, fmt.Errorf("read %s: %w", d.path(catalogFile), err)
 		}
@@ -109,7 +109,10 @@ func (d *Dir) load(skipFile bool) (*source, error) {
 		}
 		return src, nil
 	}
-	file, err = decoded.decode(document, checksumOf(document))
+	if copied == nil { // the deleted objects of the file count, so they need a full validation
+		decoded = nil
+	}
+	file, err = decoded.decode(document, checksumOf(document), definitions.Decode)
 	if err != nil {
 		return nil, &InconsistentError{d.Path, fmt.Errorf("%s is damaged: %w", definitionsFile, err)}
 	}

@@ -168,7 +168,7 @@ func Encode(w io.Writer, s *broker.Snapshot) error {
 	}
 	o.Deleted = s.Deleted
 	if len(o.Deleted) > 0 {
-		rowsOf(d, "deleted", slices.Values(o.Deleted))
+		rowsWith(d, "deleted", slices.Values(o.Deleted), catalog.Deleted.Row) // catalog.DecodeSaved needs this layout
 	}
 	if s.Trash.LastID != 0 {
 		d.value("last_trash_id", s.Trash.LastID)

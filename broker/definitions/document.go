@@ -94,13 +94,18 @@ func listOf[T, E any](d *document, name string, items []T, of func(*T) E) {
 // rowsOf writes a list with one line for each item. Indenting an item costs several times as much as
 // encoding it, and every save repeats that.
 func rowsOf[T any](d *document, name string, items iter.Seq[T]) {
+	rowsWith(d, name, items, func(item T) ([]byte, error) { return json.Marshal(item) })
+}
+
+// rowsWith is rowsOf for items that have their own encoder.
+func rowsWith[T any](d *document, name string, items iter.Seq[T], marshal func(T) ([]byte, error)) {
 	d.name(name)
 	d.w.WriteByte('[')
 	separator := "\n"
 	for item := range items {
 		var row []byte
 		if d.err == nil {
-			row, d.err = json.Marshal(item)
+			row, d.err = marshal(item)
 		}
 		if d.err != nil {
 			return

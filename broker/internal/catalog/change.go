@@ -125,11 +125,19 @@ func Decode[L any](record []byte) (*Change[L], error) {
 	if err != nil {
 		return nil, fmt.Errorf("topology record: %w", err)
 	}
+	if err := c.complete(); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// complete validates an unmarshalled record, and decodes its arguments.
+func (c *Change[L]) complete() (err error) {
 	var args table.Table
 	if len(c.Args) > 0 {
 		args, err = table.Decode(c.Args)
 		if err != nil {
-			return nil, fmt.Errorf("topology record: arguments: %w", err)
+			return fmt.Errorf("topology record: arguments: %w", err)
 		}
 	}
 	switch {
@@ -141,19 +149,19 @@ func Decode[L any](record []byte) (*Change[L], error) {
 	case c.Binding != nil:
 		c.Binding.Args = args
 	case (c.Op == OpPutPolicy || c.Op == OpDeletePolicy) && c.Policy == nil:
-		return nil, fmt.Errorf("topology record '%s' without a policy", c.Op)
+		return fmt.Errorf("topology record '%s' without a policy", c.Op)
 	case c.Op == OpPutPolicy:
 		p := c.Policy
 		p.compiled, err = policy.Restore(p.Name, p.Pattern, args, p.Priority, p.ApplyTo, p.Operator, p.RabbitMQ && !p.Native)
 		if err != nil {
-			return nil, fmt.Errorf("topology record: policy '%s': %w", p.Name, err)
+			return fmt.Errorf("topology record: policy '%s': %w", p.Name, err)
 		}
 	case c.Op == OpVHostMeta && c.Meta == nil,
 		(c.Op == OpPutParameter || c.Op == OpDeleteParameter) && c.Parameter == nil,
 		c.Op == OpExtendTopic && c.Topic == nil,
 		(c.Op == OpKeep || c.Op == OpRestore || c.Op == OpForget) && c.Deletion == nil,
 		slices.Contains(c.ACLs, nil):
-		return nil, fmt.Errorf("topology record '%s' without its content", c.Op)
+		return fmt.Errorf("topology record '%s' without its content", c.Op)
 	}
-	return c, nil
+	return nil
 }

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 
 	"github.com/firemq/firemq/broker/auth"
@@ -11,7 +12,7 @@ import (
 	"github.com/firemq/firemq/route"
 )
 
-// Deletion is the content of OpKeep. OpRestore uses only ID, and OpForget also Kept.
+// Deletion is the content of OpKeep. OpRestore uses only ID, and OpForget also Kept and Empty.
 type Deletion struct {
 	ID        uint64         `json:"id"` // of its entries in the trash
 	Kind      inventory.Kind `json:"kind,omitempty"`
@@ -35,7 +36,7 @@ type Deleted struct {
 	Within uint64 `json:"within,omitempty"` // the ID of the later deletion of its vhost
 	// Restored means that the deletion was undone or emptied, and that only messages remain.
 	Restored bool          `json:"restored,omitempty"`
-	Defs     *Declarations `json:"definitions"`
+	Defs     *Declarations `json:"definitions,omitempty"`
 }
 
 // Declarations are the definitions that one deletion has removed. They are immutable once shared.
@@ -53,6 +54,8 @@ type Declarations struct {
 	Policies   []*PolicyChange
 	Parameters []Parameter
 	Grants
+
+	encoded []byte // replaces all fields but VHost; see IsEncoded
 }
 
 // Grants are the permissions of all users in one vhost.
@@ -101,14 +104,17 @@ func Changes[L any](d *Declarations) (list []*Change[L]) {
 }
 
 // storedDeclarations has the bodies of topology records, which keep the types of arguments.
-type storedDeclarations struct {
-	Steps []json.RawMessage `json:"steps"`
+type storedDeclarations[Step any] struct {
+	Steps []Step `json:"steps"`
 	Grants
 }
 
 // MarshalJSON implements json.Marshaler.
 func (d *Declarations) MarshalJSON() ([]byte, error) {
-	stored := storedDeclarations{Grants: d.Grants}
+	if d.IsEncoded() {
+		return d.encoded, nil
+	}
+	stored := storedDeclarations[json.RawMessage]{Grants: d.Grants}
 	for _, c := range Changes[struct{}](d) {
 		step, err := c.Encode()
 		if err != nil {
@@ -121,13 +127,16 @@ func (d *Declarations) MarshalJSON() ([]byte, error) {
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (d *Declarations) UnmarshalJSON(p []byte) error {
-	var stored storedDeclarations
+	var stored storedDeclarations[*Change[struct{}]]
 	if err := json.Unmarshal(p, &stored); err != nil {
-		return err
+		return fmt.Errorf("definitions of a deleted object: %w", err)
 	}
 	*d = Declarations{Grants: stored.Grants}
-	for _, step := range stored.Steps {
-		c, err := Decode[struct{}](step)
+	for _, c := range stored.Steps {
+		if c == nil {
+			return errors.New("definitions of a deleted object: a step is null")
+		}
+		err := c.complete()
 		if err == nil {
 			err = d.add(c)
 		}

@@ -68,6 +68,16 @@ func TestSetStaysConsistent(t *testing.T) {
 					t.Fatalf("%+v should have been unsealed or removed", d)
 				}
 			}
+			all := func(*Object) bool { return true }
+			if len(s.Named("t", all)) != len(s.objects) {
+				t.Fatalf("the index has %d of %d objects", len(s.Named("t", all)), len(s.objects))
+			}
+			for _, v := range s.List(func(o *Object) bool { return o.Kind == inventory.VHost }) {
+				inner := s.List(func(o *Object) bool { return o.Within == v.ID })
+				if len(s.Covered(v.ID)) != 1+len(inner) {
+					t.Fatalf("vhost %d covers %d objects, but %d are within it", v.ID, len(s.Covered(v.ID)), len(inner))
+				}
+			}
 			if sum.Usage() != s.account.Usage() || kept != len(s.owners) {
 				t.Fatalf("the objects have %+v and %d queues, but the set has %+v and %d", sum.Usage(), kept, s.account.Usage(), len(s.owners))
 			}

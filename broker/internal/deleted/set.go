@@ -8,6 +8,7 @@
 //   - Each kept queue belongs to one object, which has its definition.
 //   - An object belongs to the vhost that has its vhost's name now, unless it is Sealed.
 //   - A restored object ends with its last kept queue.
+//   - Only a deleted vhost that is not restored can have encoded definitions.
 package deleted
 
 import (
@@ -70,6 +71,7 @@ type object struct {
 	Object                        // without Kept
 	kept   map[uint64]trash.Usage // by queue id; see Measure
 	memory int64                  // of the definitions
+	slot   int                    // in Set.names
 }
 
 func (o *object) usage() trash.Usage {
@@ -81,28 +83,28 @@ type Set struct {
 	account *trash.Account
 	objects map[uint64]*object
 	owners  map[uint64]*object // by the id of a kept queue
-	names   trash.Index[*object]
+	names   nameIndex
+	inside  withinIndex
 	empty   int
 }
 
 // NewSet returns an empty set, which adds its usage to account.
 func NewSet(account *trash.Account) *Set {
-	return &Set{account: account, objects: map[uint64]*object{}, owners: map[uint64]*object{}}
+	return &Set{account: account, objects: map[uint64]*object{}, owners: map[uint64]*object{}, names: nameIndex{}, inside: withinIndex{}}
 }
 
 // Validate checks an object from a file before Add, and returns the definitions of its kept queues.
-func (s *Set) Validate(d *catalog.Deleted) (kept []*catalog.QueueDef, _ error) {
+func (s *Set) Validate(d *catalog.Deleted) ([]*catalog.QueueDef, error) {
 	if d.Defs == nil || d.Defs.VHost != d.VHost || s.objects[d.ID] != nil {
 		return nil, errors.New("it lacks its definitions, or its ID is not unique")
 	}
-	for i, q := range d.Defs.Queues {
-		if _, found := slices.BinarySearch(d.Kept, q.ID); found {
-			kept = append(kept, &d.Defs.Queues[i])
-		}
+	kept, err := d.Defs.QueuesWith(d.Kept)
+	if err != nil {
+		return nil, err
 	}
 	isVHost := d.Kind == inventory.VHost
 	distinct := slices.IsSorted(d.Kept) && len(slices.Compact(slices.Clone(d.Kept))) == len(d.Kept)
-	if !distinct || len(kept) != len(d.Kept) || isVHost != (d.Defs.Meta != nil) || !isVHost && len(kept) == 0 {
+	if !distinct || len(kept) != len(d.Kept) || isVHost != (d.Defs.Meta != nil || d.Defs.IsEncoded()) || !isVHost && len(kept) == 0 {
 		return nil, errors.New("its definitions do not match its kind and its queue ids")
 	}
 	return kept, nil
@@ -120,7 +122,8 @@ func (s *Set) Add(d catalog.Deleted) {
 		s.owners[id] = o
 	}
 	s.objects[d.ID] = o
-	s.names.Add(o.Name, o)
+	s.names.add(o)
+	s.inside.move(o, d.Within)
 	s.account.Ledger.Used(d.ID)
 	s.account.Add(o.usage())
 	if o.Empty {
@@ -130,7 +133,7 @@ func (s *Set) Add(d catalog.Deleted) {
 
 func memoryOf(d *catalog.Declarations) int64 {
 	count := len(d.Queues) + len(d.Exchanges) + len(d.Bindings) + len(d.ACLs) + len(d.Policies) + len(d.Permissions)
-	bytes := objectMemory + count*definitionMemory
+	bytes := objectMemory + d.EncodedBytes() + count*definitionMemory
 	for i := range d.Queues {
 		bytes += d.Queues[i].Args.Memory()
 	}
@@ -187,12 +190,34 @@ func (s *Set) List(match func(*Object) bool) []Object { return s.Named("", match
 
 // Named is List for the objects with a name, or for all with "".
 func (s *Set) Named(name string, match func(*Object) bool) (list []Object) {
-	for _, o := range s.names.Named(name) {
+	candidates := slices.Values(s.names[name])
+	if name == "" {
+		candidates = maps.Values(s.objects)
+	}
+	var found []*object // objects are too large to sort
+	for o := range candidates {
 		if match(&o.Object) {
-			list = append(list, o.Object)
+			found = append(found, o)
 		}
 	}
-	slices.SortFunc(list, func(a, b Object) int { return cmp.Compare(b.ID, a.ID) })
+	slices.SortFunc(found, func(a, b *object) int { return cmp.Compare(b.ID, a.ID) })
+	list = slices.Grow(list, len(found))
+	for _, o := range found {
+		list = append(list, o.Object)
+	}
+	return list
+}
+
+// Covered returns a deleted vhost, and then the objects within it in any order.
+func (s *Set) Covered(vhost uint64) (list []Object) {
+	o := s.objects[vhost]
+	if o == nil {
+		return nil
+	}
+	list = append(list, o.Object)
+	for _, inner := range s.within(o) {
+		list = append(list, inner.Object)
+	}
 	return list
 }
 
@@ -210,7 +235,7 @@ func (s *Set) Snapshot() (all []catalog.Deleted) {
 func (s *Set) Seal(vhost string, deletion uint64) {
 	for _, o := range s.objects {
 		if o.VHost == vhost && !o.Sealed() {
-			o.Within = deletion
+			s.inside.move(o, deletion)
 		}
 	}
 }
@@ -223,23 +248,18 @@ func (s *Set) Restore(id uint64) {
 	}
 	o.Restored = true
 	for _, inner := range s.within(o) {
-		inner.Within = 0
+		s.inside.move(inner, 0)
 	}
 	if len(o.kept) == 0 {
 		s.Forget(id)
 	}
 }
 
-func (s *Set) within(vhost *object) (list []*object) {
+func (s *Set) within(vhost *object) []*object {
 	if vhost.Kind != inventory.VHost {
 		return nil
 	}
-	for _, o := range s.objects {
-		if o.Within == vhost.ID {
-			list = append(list, o)
-		}
-	}
-	return list
+	return slices.Collect(maps.Keys(s.inside[vhost.ID]))
 }
 
 // Release ends the keeping of one queue, and reports whether it was kept.
@@ -269,7 +289,8 @@ func (s *Set) Forget(id uint64) (queues []uint64) {
 		return nil
 	}
 	delete(s.objects, id)
-	s.names.Remove(o.Name, o)
+	s.names.remove(o)
+	s.inside.move(o, 0)
 	for queue := range o.kept {
 		s.release(o, queue)
 		queues = append(queues, queue)
