@@ -307,6 +307,11 @@ func (t *topology) forget(c *change) {
 			t.end(c, id)
 		}
 	}
+	if o, _ := t.deleted.Get(d.ID); d.Empty {
+		if err := t.deleted.MarkEmpty(d.ID, d.Kept); err != nil {
+			t.reportInvalid(d.ID, o.VHost, err)
+		}
+	}
 }
 
 // end adds queues that are no longer kept to the outcome of a change.
@@ -439,6 +444,7 @@ func (r *recovery) installKept() {
 			r.install(r.queues[q.id])
 			r.b.timers.forget(q)
 			t.suspend(q)
+			r.replay.Drop(q.id) // it has no messages left, but the journal would retain its state
 			delete(r.queues, q.id)
 		}
 	}

@@ -41,11 +41,6 @@ func (c *Conn) sees(o *deleted.Object) bool {
 	return o.Kind != inventory.VHost && !o.Sealed() && c.b.topo.vhosts[o.VHost] == c.vhost
 }
 
-// coveredBy returns a deleted vhost and the objects that were in its trash.
-func (tr *Trash) coveredBy(id uint64) []keptObject {
-	return tr.objects("", func(o *deleted.Object) bool { return o.ID == id || o.Within == id })
-}
-
 // guardKept applies the ACLs that covered a queue before its deletion. It admits a queue that is not kept.
 func (c *Conn) guardKept(op acl.Operation, q *Queue) *Error {
 	g := c.rights.Guard()
@@ -206,49 +201,6 @@ func (q *Queue) hasTrash() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return !q.trashIsEmpty()
-}
-
-// EmptyVHost permanently removes the deleted vhosts with a name, or the one with an ID that is not 0.
-// The caller checks for an administrator. Errors: NotFound, InternalError, and those of r.
-func (tr *Trash) EmptyVHost(name string, id uint64, r *Review) (messages int, e *Error) {
-	tr.b.vhostChange.Lock()
-	defer tr.b.vhostChange.Unlock()
-	var effects []Effect
-	var ended []catalog.Deletion
-	for _, vhost := range tr.deletedVHosts(name, id) {
-		if vhost.Restored { // its entries belong to the trash of the restored vhost
-			continue
-		}
-		lost := 0
-		for _, o := range tr.coveredBy(vhost.ID) {
-			streamed, _ := o.streamed()
-			lost += streamed + o.binned(0).Messages
-		}
-		messages += lost
-		effects = append(effects, vhost.removal(lost))
-		ended = append(ended, catalog.Deletion{ID: vhost.ID})
-	}
-	if ended == nil {
-		return 0, noDeletedVHost(name)
-	}
-	if r != nil {
-		r.Permanent = true
-	}
-	if e := r.Approve(effects...); e != nil {
-		return 0, e
-	}
-	tr.forget(trash.Emptied, ended...)
-	return messages, tr.syncTopology()
-}
-
-func (tr *Trash) deletedVHosts(name string, id uint64) []keptObject {
-	return tr.objects("", func(o *deleted.Object) bool {
-		return o.Kind == inventory.VHost && o.Name == name && o.Within == 0 && (id == 0 || o.ID == id)
-	})
-}
-
-func noDeletedVHost(name string) *Error {
-	return refuse(NotFound, "the trash has no such deletion of vhost '%s'; list its entries with: firemq ctl trash list", name)
 }
 
 // syncTopology follows a change, and waits for the disk. Error: InternalError.

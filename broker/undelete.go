@@ -270,9 +270,7 @@ func (t *topology) restore(id uint64) (changed bool) {
 	}
 	if o.Kind == inventory.VHost {
 		t.b.trash.ledger().Seal(o.VHost, false)
-		if err := o.Defs.Grants.Restore(t.b.users); err != nil {
-			t.b.log.Warn("cannot restore a permission of a vhost; set it again", "vhost", o.VHost, "error", err)
-		}
+		t.restoreGrants(&o)
 	}
 	t.deleted.Restore(id)
 	return true
@@ -388,6 +386,9 @@ func (tr *Trash) redeclareVHost(name string, id uint64, r *Review, result *Trash
 	if o.Restored {
 		return o, r.Approve(returning(o.Source(), messages))
 	}
+	if e := o.decode(); e != nil {
+		return nil, e
+	}
 	covered := tr.coveredBy(o.ID)
 	v, e := b.topo.redeclareVHost(o, func() *Error { return r.Approve(returning(o.Source(), messages)) })
 	if v == nil {
@@ -465,7 +466,7 @@ func (o *keptObject) noteLosses(r *TrashRestored) {
 	for _, d := range o.Defs.Queues {
 		_, kept := slices.BinarySearchFunc(o.queues, d.ID, func(q *Queue, id uint64) int { return cmp.Compare(q.id, id) })
 		switch {
-		case kept:
+		case kept, d.ID == 0: // see deleted.Set.MarkEmpty
 		case d.Name == stateQueue:
 			r.note("The trash no longer had its MQTT sessions, retained messages and Kafka groups.")
 		default:

@@ -82,6 +82,7 @@ func (u *upkeep) start() {
 	u.running.Go(func() { u.b.disk.Run(u.quit) })
 	u.running.Go(func() { u.b.accounts.run(u.quit) })
 	u.running.Go(func() { u.b.trash.run(u.quit) })
+	u.running.Go(func() { u.b.trash.shrinkVHosts(u.quit) })
 }
 
 // stop ends the goroutines when no backlog is left and waits for them: what was purged does not come
