@@ -107,6 +107,7 @@ func operations() []operation {
 		bindInput(&ops.EmptyTrash, emptyTrash),
 		bindInput(&ops.RestoreVHost, restoreVHost),
 		bindInput(&ops.EmptyVHost, emptyVHost),
+		bindInput(&ops.EmptyVHosts, emptyVHosts),
 
 		bind(&ops.ListStreamConnections, listStreamConnections),
 		bind(&ops.ListVHostStreamConnections, listStreamConnections),

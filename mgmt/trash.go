@@ -222,6 +222,21 @@ func emptyVHost(r *request, input input[ops.DeletedVHost]) error {
 	return r.erased(r.trash().EmptyVHost(r.vars["vhost"], id, r.review))
 }
 
+func emptyVHosts(r *request, input input[ops.AllDeletedVHosts]) error {
+	in, err := input.decode()
+	if err != nil {
+		return err
+	}
+	if !in.All {
+		return badRequest(`nothing is selected: add "all": true`)
+	}
+	vhosts, messages, e := r.trash().EmptyVHosts(r.review)
+	if e != nil {
+		return refusal(e)
+	}
+	return r.ok(ops.ErasedVHosts{VHosts: vhosts, Messages: messages})
+}
+
 func (r *request) erased(messages int, e *broker.Error) error {
 	if e != nil {
 		return refusal(e).ifMissing(ops.NotInTrash)

@@ -191,6 +191,9 @@ func TestDeletedVHostIsOnlyForAdministrators(t *testing.T) {
 	if c.preview("POST", "/trash/%2F/empty-vhost", object{}).Lost != 2 || len(get[ops.Trash](c, "/trash").Entries) != 1 {
 		t.Error("the administrator does not see the vhost")
 	}
+	c.want(400, "POST", "/deleted-vhosts/empty", object{})
+	c.want(400, "POST", "/deleted-vhosts/empty", object{"all": false})
+	tenant.want(401, "POST", "/deleted-vhosts/empty", object{"all": true})
 	c.want(200, "POST", "/trash/%2F/empty-vhost", object{})
 	c.want(404, "POST", "/trash/%2F/restore-vhost", object{})
 }

@@ -68,6 +68,21 @@ func TestCtlUndoesDeletedObjects(t *testing.T) {
 	s.want(0, "trash list", "no entries")
 }
 
+func TestCtlErasesAllDeletedVHosts(t *testing.T) {
+	s := newTrashScript(t)
+	s.want(0, "add-vhost other")
+	s.want(0, "delete-vhost other")
+	s.want(0, "delete-vhost /")
+	for _, invalid := range []string{"", " other --all", " --all --id 1", " --all --vhost other"} {
+		s.want(2, "trash empty-vhost"+invalid)
+	}
+	s.want(0, "trash empty-vhost --all --dry-run", "'other'", "3 messages would be lost")
+	s.want(1, "trash empty-vhost --all --max-lost 2")
+	s.want(0, "trash empty-vhost --all --max-lost 3", "2 vhosts and 3 messages removed permanently")
+	s.want(0, "trash list", "no entries")
+	s.want(0, "trash empty-vhost --all", "0 vhosts and 0 messages")
+}
+
 func TestCtlSelectsFromTheTrash(t *testing.T) {
 	s := newTrashScript(t)
 	s.want(0, "declare-queue other")

@@ -37,6 +37,12 @@ var (
 		Destructive: true, Strict: true,
 		Summary: "Remove a deleted vhost permanently", Manual: "#trash",
 	}
+	// EmptyVHosts is not below /trash, where its path would hide a vhost of that name.
+	EmptyVHosts = Op[AllDeletedVHosts, ErasedVHosts]{
+		ID: "emptyVhosts", Route: "POST /deleted-vhosts/empty", Access: Administrator, Added: true,
+		Destructive: true, Strict: true,
+		Summary: "Remove all deleted vhosts permanently", Manual: "#trash",
+	}
 )
 
 // TrashSelection picks what meets all its conditions. A condition that is present must not be empty.
@@ -92,6 +98,11 @@ type DeletedVHost struct {
 	ID Raw[uint64] `json:"id" is:"audited" doc:"Without it, the newest is restored, and all are emptied"`
 }
 
+// AllDeletedVHosts confirms that a request is meant for every deleted vhost.
+type AllDeletedVHosts struct {
+	All bool `json:"all" is:"required audited" doc:"Must be true"`
+}
+
 // Trash lists the entries that a user may read, newest first.
 type Trash struct {
 	Enabled bool  `json:"enabled"`
@@ -122,5 +133,11 @@ type TrashEntry struct {
 
 // Erased counts the messages that have left the trash permanently.
 type Erased struct {
+	Messages int `json:"messages"`
+}
+
+// ErasedVHosts counts the deleted vhosts that have left the trash permanently, and their messages.
+type ErasedVHosts struct {
+	VHosts   int `json:"vhosts"`
 	Messages int `json:"messages"`
 }

@@ -204,11 +204,34 @@ func (x *ctl) emptyTrashVerb() *cobra.Command {
 
 func (x *ctl) emptyVHostVerb() *cobra.Command {
 	var entries trashPick
-	c := x.verb("empty-vhost NAME", "Remove a deleted vhost from the trash permanently", func(a []string) error {
+	var all bool
+	c := x.verb("empty-vhost [NAME]", "Remove a deleted vhost, or all of them, from the trash permanently", func(a []string) error {
+		switch {
+		case all && (len(a) > 0 || entries.ID.Present || x.c.Flags().Changed("vhost")):
+			return usagef("--all erases every deleted vhost: omit it, or omit NAME, --id and --vhost")
+		case all:
+			return x.eraseVHosts()
+		case len(a) == 0:
+			return usagef("specify NAME or --all: see %s --help", x.c.CommandPath())
+		}
 		return x.erase(ops.EmptyVHost.With(ops.DeletedVHost{ID: entries.ID}, a[0]))
 	})
 	entries.idFlag(c)
+	c.Flags().BoolVar(&all, "all", false, "select all deleted vhosts")
 	return x.destructive(c)
+}
+
+func (x *ctl) eraseVHosts() error {
+	p, _, err := x.perform(ops.EmptyVHosts.With(ops.AllDeletedVHosts{All: true}))
+	if err != nil {
+		return err
+	}
+	if x.asJSON {
+		return x.raw(p)
+	}
+	var erased ops.ErasedVHosts
+	err = apiclient.Decode(p, &erased)
+	return x.report(err, "%s and %s removed permanently", count(erased.VHosts, "vhost"), count(erased.Messages, "message"))
 }
 
 func (x *ctl) erase(call ops.Call) error {
