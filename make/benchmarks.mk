@@ -5,7 +5,7 @@ RUNS         = 12
 LIMIT        = 1.5
 
 .PHONY: bench bench-mixed bench-compare bench-growth bench-storm bench-federation scale bench-gate bench-allocs profile
-.PHONY: bench-backlog bench-bucket bench-compression bench-tiered bench-trash pressure cluster-scale
+.PHONY: bench-backlog bench-bucket bench-compression bench-tiered bench-trash bench-trash-start pressure cluster-scale
 .PHONY: bench-all bench-serial bench-disk bench-actions bench-large-bucket bench-ratios
 
 bench-mixed bench-compare bench-backlog bench-federation bench-storm: export FIREMQ_RABBITMQ_DIR := $(CURDIR)/.cache/rabbitmq-4.3
@@ -59,10 +59,17 @@ bench-disk: test-binary
 bench-actions: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test -C test ./scale -run='^$$' -bench=Actions -benchtime=1x
 
-## Benchmark: Purges, restores and a full queue with the trash, paired with release PREVIOUS
-bench-trash: test-binary .cache/bin/firemq-$(PREVIOUS)
+## Benchmark: Purges, restores and a full queue with the trash, paired with release PREVIOUS, and bench-trash-start
+bench-trash: test-binary .cache/bin/firemq-$(PREVIOUS) bench-trash-start
 	FIREMQ_BIN=$(TEST_BIN) FIREMQ_PREVIOUS_BIN=$(TEST_BIN)-$(PREVIOUS) \
-		go test -C test ./scale -run='^$$' -bench=Trash -benchtime=5x -timeout=60m -size=256
+		go test -C test ./scale -run='^$$' -bench='Trash(Purge|Ring)' -benchtime=5x -timeout=60m -size=256
+
+DELETED_SCALE ?= 1
+
+## Benchmark: Starts, failovers and memory after DELETED_SCALE times the usual deletions, paired with --trash-keep 0
+bench-trash-start: test-binary
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./scale -run='^$$' -bench='Trash(Start|Failover)' -benchtime=3x -timeout=0 \
+		-deleted-scale=$(DELETED_SCALE)
 
 ## Benchmark: The accuracy of rate limits, a neighbour's latency beside a limited vhost, and idle limits
 bench-limits: test-binary

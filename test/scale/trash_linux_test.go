@@ -40,6 +40,10 @@ func pairWithPrevious(b *testing.B, measure func(o brokertest.Options, hasTrash 
 			samples[name+"-ratio"] = append(samples[name+"-ratio"], value/results[false][name])
 		}
 	}
+	reportMedians(b, samples)
+}
+
+func reportMedians(b *testing.B, samples map[string][]float64) {
 	b.ReportMetric(0, "ns/op")
 	for name, values := range samples {
 		slices.Sort(values)
