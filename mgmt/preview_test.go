@@ -119,7 +119,8 @@ func withMaxLost(path string, n int) string {
 
 func TestPreviewsAndExceededLimitsChangeNothing(t *testing.T) {
 	previews := slices.DeleteFunc(mgmt.AllEndpoints(), func(e mgmt.Endpoint) bool {
-		return !strings.HasPrefix(e.Path, api.PreviewPrefix) || strings.Contains(e.Path, "/trash/") // see trash_test.go
+		ofTrash := strings.Contains(e.Path, "/trash/") || strings.Contains(e.Path, "/deleted-vhosts/") // see trash_test.go
+		return !strings.HasPrefix(e.Path, api.PreviewPrefix) || ofTrash
 	})
 	if len(previews) != len(destructiveActions) {
 		t.Errorf("each of these needs a row in destructiveActions: %v", previews)

@@ -194,6 +194,10 @@ func TestDeletedVHostIsOnlyForAdministrators(t *testing.T) {
 	c.want(400, "POST", "/deleted-vhosts/empty", object{})
 	c.want(400, "POST", "/deleted-vhosts/empty", object{"all": false})
 	tenant.want(401, "POST", "/deleted-vhosts/empty", object{"all": true})
+	c.want(409, "POST", "/deleted-vhosts/empty?max-lost=1", object{"all": true})
+	if c.preview("POST", "/deleted-vhosts/empty", object{"all": true}).Lost != 2 || len(get[ops.Trash](c, "/trash").Entries) != 1 {
+		t.Error("the preview for all deleted vhosts is wrong, or the vhost is erased")
+	}
 	c.want(200, "POST", "/trash/%2F/empty-vhost", object{})
 	c.want(404, "POST", "/trash/%2F/restore-vhost", object{})
 }
