@@ -91,7 +91,7 @@ func (tr *Trash) noteForgotten(why trash.Cause, list []catalog.Deletion) (done f
 	var rows []*trash.Row
 	for _, d := range list {
 		o, found := tr.objectWithID(d.ID)
-		if !found || o.Restored {
+		if !found || o.Restored || d.Empty { // see shrinkVHost
 			continue
 		}
 		if d.Kept != nil {

@@ -34,7 +34,7 @@ func (tr *Trash) protectInterrupted() {
 	for _, r := range begun {
 		if live[trash.KeyOf(r.ID, r.Source())] {
 			tr.extendGrace()
-			tr.pin([]uint64{r.ID}, true)
+			return
 		}
 	}
 }

@@ -170,7 +170,7 @@ func (x *transfer) noteArrival(m *Browsed, queues []*Queue) {
 			r.arrivals[q.object()] = a
 		}
 		switch {
-		case q.quorum || m.Msg != nil && m.Msg.Durable():
+		case q.quorum || x.trash != nil || m.Msg != nil && m.Msg.Durable(): // the trash has only stored messages
 			a.stored++
 		case m.Msg != nil:
 			a.transient++

@@ -58,3 +58,64 @@ func TestRestoreOfAQueueNamesWhatItOmits(t *testing.T) {
 		t.Errorf("the notes are %q", notes)
 	}
 }
+
+func TestPreviewJudgesTheMessagesThatWillArrive(t *testing.T) {
+	n := newTestNode(t).useTrash(TrashOptions{})
+	n.quorum("quorum")
+	n.classic("classic")
+	n.classic("timed", number("x-message-ttl", 1000))
+	for _, source := range []string{"quorum", "classic"} {
+		n.publishKey(source, "transient", false)
+	}
+	n.commit()
+	n.classic("empty")
+	for _, move := range [][2]string{{"quorum", "empty"}, {"classic", "timed"}} {
+		if u := n.b.Trash().Undo(n.dryRun(n.moveOfAll(move[0], move[1]))); u.Possible || u.Limits[0] != transientNotKept {
+			t.Errorf("%v: the undo is %+v", move, u)
+		}
+	}
+
+	n.classic("leased", number("x-expires", 60_000))
+	n.put("leased", "a")
+	n.ok(n.queueDeletion("leased")(nil))
+	u := n.b.Trash().Undo(n.dryRun(func(*Review) *Error {
+		_, e := n.b.Trash().Restore(n.Conn, TrashFilter{Name: "leased"}, new(Transfer))
+		return e
+	}))
+	if !u.Possible || len(u.Limits) > 0 {
+		t.Errorf("the undo of a restore is %+v", u)
+	}
+}
+
+func TestDeletionOfADeadLetterExchangeOffersItsUndo(t *testing.T) {
+	n := newTestNode(t).useTrash(TrashOptions{})
+	n.ok(n.DeclareExchange(&ExchangeDeclare{Name: "retry", Type: "fanout", Durable: true}))
+	n.classic("work")
+	n.ok(n.BindQueue("work", "retry", "", nil))
+	n.classic("wait", word("x-dead-letter-exchange", "retry"), number("x-message-ttl", 1000))
+	n.put("wait", "a b")
+	r := new(Review)
+	r.Attach(n.Conn)
+	n.ok(n.DeleteExchange("retry", false))
+	if u := n.b.Trash().Undo(r); !u.Possible || r.AtRisk != 2 || r.Lost != 0 {
+		t.Errorf("the undo is %+v, with %d messages at risk and %d lost", u, r.AtRisk, r.Lost)
+	}
+}
+
+func TestTrashNamesTheOwnerOfTheAdminSocket(t *testing.T) {
+	n := newTestNode(t).useTrash(TrashOptions{})
+	n.classic("q")
+	n.put("q", "a")
+	admin, e := n.b.Administer("/")
+	n.ok(e)
+	defer admin.Close()
+	(&Review{By: "owner"}).Attach(admin)
+	_, e = admin.PurgeQueue("q")
+	n.ok(e)
+	(&Review{By: "owner"}).Attach(admin)
+	_, e = admin.DeleteQueue("q", false, false)
+	n.ok(e)
+	admin.EndTurn()
+	entries := n.b.Trash().Entries(TrashFilter{})
+	eq(t, "origins", []string{entries[0].By, entries[1].By}, []string{"owner", "owner"})
+}

@@ -192,3 +192,29 @@ func FuzzStoredObject(f *testing.F) {
 		}
 	})
 }
+
+func TestSurplusKeepsTheShareOfEachVHost(t *testing.T) {
+	for empty, limit := range map[bool]uint64{true: MaxEmpty, false: MaxFilled} {
+		for name, churn := range map[string]func(*catalog.Deleted){
+			"another vhost":       func(d *catalog.Deleted) { d.VHost = "ci" },
+			"deleted vhosts":      func(d *catalog.Deleted) { d.VHost, d.Within = fmt.Sprint("ci", d.ID), 1<<40 },
+			"small queues":        func(d *catalog.Deleted) { d.Small = true },
+			"short-lived queues":  func(d *catalog.Deleted) { d.Brief = true },
+			"automatic deletions": func(d *catalog.Deleted) { d.Automatic = true },
+		} {
+			s := NewSet(new(trash.Account))
+			for id := uint64(1); id <= limit+1; id++ {
+				d := sample(id, inventory.Queue)
+				d.Empty = empty
+				if id > 1 {
+					churn(&d)
+				}
+				s.Add(d)
+			}
+			surplus := s.Surplus()
+			if len(surplus) == 0 || slices.ContainsFunc(surplus, func(d catalog.Deletion) bool { return d.ID == 1 }) {
+				t.Errorf("%s: the surplus of %d objects is empty, or has the oldest one", name, len(surplus))
+			}
+		}
+	}
+}

@@ -1,0 +1,74 @@
+package broker
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/firemq/firemq/broker/internal/trash"
+)
+
+// restoreBatch is one request of a restore with a rate.
+func (n *testNode) restoreBatch(limit int) TrashRestored {
+	return n.restoreMessages(TrashFilter{Name: "q", ID: 1}, Transfer{Browse: Browse{From: Before(StageReady), Limit: limit}})
+}
+
+// The trash just fits into the free space, which each copy then takes.
+func TestRestoreEvictsNothingOfItsSelection(t *testing.T) {
+	eachRestart(t, func(n *testNode, restart func()) {
+		n.capacity.Store(1 << 30)
+		n.useTrash(TrashOptions{})
+		n.classic("q")
+		n.put("q", repeated(strings.Repeat("a", 1000), 1000))
+		n.purgeAll("q")
+		n.save()
+		n.capacity.Store(n.disk.Used() + trashHeadroom + n.b.trash.Stats().Bytes + 10_000)
+		done := 0
+		for done < 1000 {
+			_, release := n.b.PinJournal() // as a backup does, so the originals keep their space
+			r := n.restoreBatch(200)
+			n.b.trash.enforce()
+			release()
+			if r.Done == 0 || r.Missing != nil {
+				t.Fatalf("after %d messages, the restore ends with %+v", done, r)
+			}
+			done += r.Done
+			restart()
+			n.b.trash.enforce()
+		}
+		eq(t, "messages in the queue", []int{n.view("q").Ready}, []int{1000})
+	})
+}
+
+func TestRestoreStopsBeforeTheTrashMustGiveWay(t *testing.T) {
+	n := newDirNode(t)
+	n.classic("q")
+	n.put("q", repeated("a", 100))
+	n.purgeAll("q")
+	n.same("restored", n.restoreBatch(10).Done, 10)
+	n.room.Store(0)
+	r := n.restoreBatch(100)
+	n.fails(r.Reason, "the remaining ones stay in the trash")
+	n.b.trash.enforce()
+	n.expectRows("purged queue q 90")
+
+	n.room.Store(-graceHeadroom) // the alarm is near, so even these go
+	n.b.trash.enforce()
+	n.room.Store(1 << 40)
+	n.expectUndo("q", 1, 0, "lost 90 messages")
+}
+
+func TestEntryDoesNotExpireDuringItsRestore(t *testing.T) {
+	n := newTestNode(t).useTrash(TrashOptions{Keep: time.Minute})
+	n.classic("q")
+	n.put("q", "a b c")
+	n.purgeAll("q")
+	for range 2 {
+		eq(t, "restored", []int{n.restoreBatch(1).Done}, []int{1})
+		n.elapse(100_000)
+		n.b.trash.enforce()
+	}
+	n.elapse(restoreGrace.Milliseconds())
+	n.b.trash.enforce()
+	eq(t, "expired after the last request", []uint64{n.b.trash.Stats().Left[trash.TimedOut]}, []uint64{1})
+}

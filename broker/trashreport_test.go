@@ -1,0 +1,158 @@
+package broker
+
+import (
+	"fmt"
+	"math"
+	"strings"
+	"testing"
+
+	"github.com/firemq/firemq/broker/internal/deleted"
+	"github.com/firemq/firemq/broker/internal/trash"
+)
+
+// squeeze evicts until the trash takes about that much disk space, and frees the disk again.
+func (n *dirNode) squeeze(room int64) {
+	n.commit()
+	n.room.Store(room)
+	n.b.trash.enforce()
+	n.room.Store(1 << 40)
+	n.b.trash.sample()
+}
+
+func (n *dirNode) undo(name string, id uint64) (done int, missing string) {
+	n.test.Helper()
+	r, e := n.tryUndelete(TrashFilter{Name: name, ID: id}, "")
+	n.ok(e)
+	if r.Missing != nil {
+		missing = r.Missing.String()
+	}
+	return r.Done, missing
+}
+
+func (n *dirNode) expectUndo(name string, id uint64, wantDone int, wantMissing string) {
+	n.test.Helper()
+	done, missing := n.undo(name, id)
+	if done != wantDone || !strings.Contains(missing, wantMissing) || wantMissing == "" && missing != "" {
+		n.test.Fatalf("restored %d with %q, want %d with %q", done, missing, wantDone, wantMissing)
+	}
+}
+
+func TestUndoOfAnEvictedDeletionSaysWhatIsMissing(t *testing.T) {
+	eachInterruption(t, func(n *dirNode, interrupt func()) {
+		n.classic("q")
+		n.put("q", repeated("a", 300))
+		n.deleteStream("q")
+		n.squeeze(0)
+		interrupt()
+		n.same("evictions", len(n.b.trash.Evictions(n.Conn)), 1)
+		for range 2 {
+			n.expectUndo("q", 1, 0, "lost 300 messages of the selection, because free disk space was low")
+			n.same("evictions after the report", len(n.b.trash.Evictions(n.Conn)), 0)
+			interrupt()
+		}
+	})
+}
+
+func TestUndoOfAPartlyEvictedPurge(t *testing.T) {
+	eachInterruption(t, func(n *dirNode, interrupt func()) {
+		n.classic("q")
+		n.put("q", repeated("a", 800))
+		n.purgeAll("q")
+		n.squeeze(n.b.trash.Stats().Bytes / 2)
+		interrupt()
+		e := n.b.trash.Entries(TrashFilter{})[0]
+		n.same("kept and evicted", e.Messages+e.Evicted, 800)
+		n.expectUndo("q", 1, e.Messages, fmt.Sprintf("lost %d messages", e.Evicted))
+	})
+}
+
+func TestUndoTellsErasedRestoredAndUnknownEntriesApart(t *testing.T) {
+	eachInterruption(t, func(n *dirNode, interrupt func()) {
+		n.classic("q")
+		for range 2 {
+			n.put("q", "a b")
+			n.purgeAll("q")
+		}
+		_, e := n.b.trash.Empty(n.Conn, TrashFilter{Name: "q", ID: 1})
+		n.ok(e)
+		n.expectUndo("q", 2, 2, "")
+		interrupt()
+		n.expectUndo("q", 1, 0, "lost 2 messages of the selection, because the entry was erased")
+		n.expectUndo("q", 2, 0, "")
+		n.expectUndo("q", 3, 0, "no such entry")
+		n.same("evictions", n.b.trash.Evictions(nil), "[]")
+
+		n.purgeAll("q")
+		n.same("the next ID", n.b.trash.Entries(TrashFilter{})[0].ID, 3)
+		n.clock.Add(n.b.trash.keep() + 1000)
+		n.b.trash.enforce()
+		interrupt()
+		n.expectUndo("q", 3, 0, "no such entry")
+		n.put("q", "c")
+		n.purgeAll("q")
+		n.same("the ID after an expiry", n.b.trash.Entries(TrashFilter{})[0].ID, 4)
+	})
+}
+
+func TestUndoOfAnEvictedStreamAndVHost(t *testing.T) {
+	eachInterruption(t, func(n *dirNode, interrupt func()) {
+		n.classic("log", streamType)
+		n.put("log", "a b c")
+		n.deleteStream("log")
+		n.squeeze(0)
+		interrupt()
+		_, e := n.tryUndelete(TrashFilter{Name: "log", ID: 1}, "")
+		n.fails(e, "lost 3 messages and the definition of 1 deleted object")
+
+		n.classic("q")
+		n.put("q", "a b")
+		n.deleteVHost()
+		n.squeeze(0)
+		interrupt()
+		n.same("missing", n.undeleteVHost(0).Missing.Messages, 2)
+	})
+}
+
+func TestLossesAreHiddenFromANewVHostOfThatName(t *testing.T) {
+	eachInterruption(t, func(n *dirNode, interrupt func()) {
+		n.classic("secret")
+		n.put("secret", "a")
+		n.purgeAll("secret")
+		n.squeeze(0)
+		n.deleteVHost()
+		n.b.AddVHost("/")
+		n.permit("guest", ".*", ".*", ".*")
+		n.reconnect()
+		interrupt()
+		_, known := n.b.trash.MissingAmong(n.Conn, 1, math.MaxUint64, func(string) bool { return true })
+		n.same("known, and evictions", []any{known, n.b.trash.Evictions(n.Conn)}, "[false []]")
+	})
+}
+
+func TestRangeOfIDsCountsEvictedEmptyQueues(t *testing.T) {
+	n := newDirNode(t)
+	const count = deleted.MaxEmpty + 1
+	for i := range count {
+		n.classic(fmt.Sprint("q", i))
+		n.deleteStream(fmt.Sprint("q", i))
+	}
+	n.b.trash.saveLedger()
+	n.kill()
+	missing, _ := n.b.trash.MissingAmong(n.Conn, 1, count, func(string) bool { return true })
+	n.same("kept and missing", len(n.b.trash.Entries(TrashFilter{}))+missing.Objects, count)
+	n.same("evictions of reply queues", n.b.trash.Evictions(nil), "[]")
+}
+
+func TestUndoByTimeIncludesTheBoundOfAQueue(t *testing.T) {
+	n := newTestNode(t).useTrash(TrashOptions{QueueBytes: 4 << 10})
+	n.classic("q", number("x-max-length", 0))
+	n.classic("out")
+	n.put("q", repeated("a", 50))
+	n.restart()
+	f := TrashFilter{Name: "q", Reason: trash.MaxLength, Since: n.clock.Load()}
+	r := n.restoreMessages(f, Transfer{To: "out"})
+	eq(t, "restored and missing", []int{r.Done + r.Missing.Messages}, []int{50})
+	if r = n.restoreMessages(TrashFilter{Name: "q"}, Transfer{To: "out"}); r.Missing != nil {
+		t.Errorf("a restore of whatever is there misses %+v", r.Missing)
+	}
+}
