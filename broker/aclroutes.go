@@ -132,15 +132,18 @@ func (t *guardedTopology) CopiedTopics() (names []string) {
 		return *known
 	}
 	for _, topic := range t.v.topics.SuperStreams() {
-		leaves := func(r guard.Route) bool {
-			return r.To.IsExchange || t.v.stream(r.To.Name) == nil || !slices.Contains(t.v.topics.Owners(r.To.Name), topic)
-		}
+		leaves := func(r guard.Route) bool { return !t.v.isPartitionOf(topic, r.To) }
 		if slices.ContainsFunc(t.routes(guard.Exchange(topic)), leaves) {
 			names = append(names, topic)
 		}
 	}
 	t.copied.Store(new(names))
 	return names
+}
+
+// isPartitionOf requires the topology lock.
+func (v *VHost) isPartitionOf(topic string, o guard.Object) bool {
+	return !o.IsExchange && v.stream(o.Name) != nil && slices.Contains(v.topics.Owners(o.Name), topic)
 }
 
 // exchangeChanged must follow a change that can add to CopiedTopics, or that reuses the name of one. The

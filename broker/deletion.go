@@ -319,6 +319,7 @@ func (t *topology) end(c *change, ids ...uint64) {
 	for _, id := range ids {
 		c.Local.ended = append(c.Local.ended, t.byID[id])
 		delete(t.byID, id)
+		t.provenance.Forget(id)
 	}
 }
 

@@ -160,6 +160,7 @@ func (u *PolicyUpdate) Apply() {
 			p.count()
 		}
 		v.acls.table.TopologyChanged()
+		b.topo.policiesApplied(v)
 		b.federationChanged()
 		trimInTurn(v, shrinking, deadline)
 	}

@@ -61,6 +61,7 @@ func (b *Broker) recover(start *Snapshot) (Recovery, error) {
 			rec.Queues++
 		}
 	}
+	r.completeProvenance()
 	if b.topo.pos > b.opt.Start.Position || b.topo.nextID > max(b.opt.Start.NextQueueID, 1) {
 		// A crash preceded the snapshot of these changes. Until there is one, the journal can free
 		// no segment from theirs on, and write no checkpoint. The id of a queue whose declaration is
@@ -120,6 +121,7 @@ func (r *recovery) restore(s *Snapshot) error {
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
+	r.restoreProvenance(s)
 	r.reserve(s.Queues)
 	if err := r.restoreQueues(s); err != nil {
 		return err
@@ -149,12 +151,19 @@ func (r *recovery) Topology(pos store.Position, payload []byte) error {
 		return r.audit(payload)
 	}
 	r.b.topo.pos = pos
+	return r.replayChange(payload, false)
+}
+
+func (r *recovery) replayChange(payload []byte, inBatch bool) error {
 	c, err := decodeChange(payload)
+	if err == nil && !inBatch {
+		r.replayProvenance(c)
+	}
 	switch {
 	case err != nil || r.ambiguous(c):
 	case c.Op == catalog.OpBatch:
 		for _, step := range c.Steps {
-			err = cmp.Or(err, r.Topology(pos, step))
+			err = cmp.Or(err, r.replayChange(step, true))
 		}
 	case c.Op == catalog.OpDeclareQueue:
 		r.implyVHost(c.VHost)
@@ -403,6 +412,7 @@ func Inspect(o Options) (Inspection, error) {
 		return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Name, b.Name))
 	})
 	in.Trashed = int(b.trash.account.Usage().Messages)
+	r.completeProvenance()
 	in.Notices, in.Definitions = r.notices, b.Snapshot()
 	in.Segments, in.Damaged = segments, append(r.replay.Damaged, r.streamDamage...)
 	in.Torn, in.Clean = stats.Recovered.Torn, stats.Recovered.Clean

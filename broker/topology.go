@@ -12,6 +12,7 @@ import (
 	"github.com/firemq/firemq/broker/internal/browse"
 	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/internal/deleted"
+	"github.com/firemq/firemq/broker/internal/provenance"
 	"github.com/firemq/firemq/broker/internal/queuestate"
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/internal/topics"
@@ -40,7 +41,8 @@ type topology struct {
 
 	parameters catalog.Parameters
 	settings   sharedSettings
-	deleted    *deleted.Set // see deletion.go
+	deleted    *deleted.Set      // see deletion.go
+	provenance provenance.Ledger // see provenance.go
 
 	nextID          uint64         // of the next durable queue
 	transientQueues uint64         // ids assigned from transientIDs on
@@ -113,6 +115,7 @@ func (t *topology) commit(steps ...*change) (store.Position, error) {
 			t.log(c)
 		}
 	}
+	t.trackRoutes(steps)
 	for _, c := range steps {
 		t.followUp(c)
 	}
@@ -166,6 +169,7 @@ func (t *topology) mustCommit(steps ...*change) store.Position {
 // log appends a change to the journal and schedules a snapshot.
 func (t *topology) log(c *change) {
 	if t.b.store.Durable() {
+		c.Tracked = true
 		payload, err := c.Encode()
 		if err != nil {
 			panic("BUG: broker: topology record: " + err.Error())
@@ -306,6 +310,7 @@ func (t *topology) addVHost(name string) (err error) {
 	v.topics = topics.New(name, topicQueues{v}, &t.arguments)
 	v.account.limits = quota.NewOwner(name, t.b.log)
 	v.acls = &ACLs{b: t.b, v: v}
+	v.copies = provenance.NewTracker(&t.provenance, trackedVHost{v})
 	t.vhosts[name] = v
 	t.b.activity.exchanges.Add(&v.direct)
 	for _, x := range predeclared {
@@ -431,6 +436,7 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 	}
 	revived := t.deleted.Release(q.id)
 	if revived {
+		t.provenance.Forget(q.id)
 		v.restores.Add(1) // before a Kafka client can find the topic
 	}
 	if isHidden(q.name) {
@@ -480,6 +486,7 @@ func (t *topology) addQueue(v *VHost, q *Queue) {
 func (t *topology) removeQueue(v *VHost, q *Queue) route.Remains[*Queue] {
 	if !t.deleted.Keeps(q.id) {
 		delete(t.byID, q.id)
+		t.provenance.Forget(q.id)
 	}
 	if isHidden(q.name) {
 		delete(v.hidden, q.name)

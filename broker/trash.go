@@ -161,8 +161,8 @@ func (tr *Trash) start() {
 }
 
 func (tr *Trash) tryEnable() {
-	if !tr.enabled() && tr.opt.Enabled != nil && tr.b.store.Durable() {
-		tr.on.Store(tr.opt.Enabled())
+	if !tr.enabled() && tr.opt.Enabled != nil && tr.b.store.Durable() && tr.opt.Enabled() {
+		tr.b.topo.enableTrash()
 	}
 }
 

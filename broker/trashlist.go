@@ -18,7 +18,9 @@ func (tr *Trash) Entries(f TrashFilter) []TrashEntry { return tr.list(nil, f, tr
 // List returns the entries of the connection's vhost whose source its user may read, newest first.
 func (tr *Trash) List(c *Conn, f TrashFilter) []TrashEntry {
 	hidden := func(q *Queue) bool { return c.mayReadTrash(q) != nil }
-	return tr.list(c, f, slices.DeleteFunc(tr.sources(c, &f), hidden))
+	sources := slices.DeleteFunc(tr.sources(c, &f), hidden)
+	c.hideDenied(&f, sources)
+	return tr.list(c, f, sources)
 }
 
 func (tr *Trash) list(c *Conn, f TrashFilter, sources []*Queue) (entries []TrashEntry) {
@@ -107,6 +109,7 @@ func (tr *Trash) Empty(c *Conn, f TrashFilter) (messages int, e *Error) {
 		return 0, e
 	}
 	sources = slices.DeleteFunc(sources, func(q *Queue) bool { return c.mayEmptyTrash(q) != nil })
+	c.hideDenied(&f, sources)
 	effects := tr.emptyObjects(c, f, true)
 	counts := make([]int, len(sources))
 	for i, q := range sources {

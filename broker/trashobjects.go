@@ -63,7 +63,7 @@ func (c *Conn) guardKept(op acl.Operation, q *Queue) *Error {
 // mayReadTrash checks that the user may read the trash of these queues.
 func (c *Conn) mayReadTrash(queues ...*Queue) (e *Error) {
 	for i := 0; i < len(queues) && e == nil; i++ {
-		e = cmp.Or(c.allowSource(rightRead, queues[i].object()), c.guardKept(acl.Read, queues[i]))
+		e = cmp.Or(c.allowSource(rightRead, queues[i].object()), c.guardKept(acl.Read, queues[i]), c.guardSources(queues[i]))
 	}
 	return e
 }

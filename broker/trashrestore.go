@@ -43,7 +43,9 @@ func (tr *Trash) openReader(c *Conn, f TrashFilter, from Cursor) (*trashReader, 
 		return nil, e
 	}
 	queues, e := tr.completeSources(c, &f)
-	e = cmp.Or(e, c.mayReadTrash(queues...))
+	if e == nil {
+		queues, e = c.readableBins(&f, queues)
+	}
 	empty := tr.b.privateQueue(roleQueue, c.vhost.name, f.Name, policy.Settings{Config: queue.Plain})
 	return &trashReader{browseSource: (*browseSource)(empty), c: c, filter: f, queues: queues}, e
 }

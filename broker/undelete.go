@@ -132,7 +132,7 @@ func (tr *Trash) objectToRestore(c *Conn, f TrashFilter) *keptObject {
 	if f.Name == "" {
 		return nil
 	}
-	objects := tr.namedObjects(c, &f)
+	objects := c.restorable(f, tr.namedObjects(c, &f))
 	if i := slices.IndexFunc(objects, func(o keptObject) bool { return o.Matches(&f) }); i >= 0 {
 		return &objects[i]
 	}

@@ -149,7 +149,9 @@ func rebase(file, catalog *broker.Snapshot) {
 	type key struct{ vhost, name string }
 	file.Directory, file.Position, file.NextQueueID = catalog.Directory, catalog.Position, catalog.NextQueueID
 	file.Unverified, file.Omitted = false, nil
-	file.Deleted, file.Trash = catalog.Deleted, catalog.Trash
+	file.Deleted = catalog.Deleted
+	file.Trash = catalog.Trash
+	file.Provenance = catalog.Provenance
 	unmatched := make(map[key]uint64, len(catalog.Queues))
 	for _, q := range catalog.Queues {
 		unmatched[key{q.VHost, q.Name}] = q.ID

@@ -16,6 +16,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
 	"github.com/firemq/firemq/broker/internal/catalog"
+	"github.com/firemq/firemq/broker/internal/provenance"
 	"github.com/firemq/firemq/broker/internal/trash"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/dataformat"
@@ -93,6 +94,8 @@ type own struct {
 	Bound       [][2]string  `json:"bound_exchanges,omitempty"`
 
 	Deleted []catalog.Deleted `json:"deleted,omitempty"`
+	// Provenance is not part of the checksum, because release 0.4.0 must compute the same one.
+	Provenance *provenance.Record `json:"provenance,omitempty"`
 
 	LastTrashID uint64      `json:"last_trash_id,omitempty"`
 	TrashLosses []trash.Row `json:"trash_losses,omitempty"`
@@ -176,6 +179,9 @@ func Encode(w io.Writer, s *broker.Snapshot) error {
 	if len(s.Trash.Rows) > 0 {
 		rowsOf(d, "trash_losses", slices.Values(s.Trash.Rows))
 	}
+	if s.Provenance != nil {
+		d.value("provenance", s.Provenance)
+	}
 	d.value("checksum", o.checksum())
 	if len(s.Users.Reviewed) > 0 {
 		listOf(d, "reviewed_permissions", s.Users.Reviewed, as)
@@ -246,6 +252,7 @@ func Decode(p []byte) (broker.Snapshot, error) {
 	s.BoundExchanges = o.Bound
 	s.Deleted = o.Deleted
 	s.Trash = trash.Notes{LastID: o.LastTrashID, Rows: o.TrashLosses}
+	s.Provenance = o.Provenance
 	for _, v := range f.VHosts {
 		s.VHosts = append(s.VHosts, v.Name)
 		if m := v.meta(); !m.Empty() {

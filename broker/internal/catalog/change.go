@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/firemq/firemq/broker/internal/provenance"
 	"github.com/firemq/firemq/broker/internal/topics"
 	"github.com/firemq/firemq/broker/internal/trash"
 	"github.com/firemq/firemq/broker/policy"
@@ -73,6 +74,11 @@ type Change[L any] struct {
 	// WasBound makes an OpDeclareExchange the record of an auto-delete exchange's first binding.
 	// Earlier releases take it for a repeated declaration.
 	WasBound bool `json:"was_bound,omitempty"`
+
+	// Provenance is the content of an OpForget without an object, which has no effect in earlier releases.
+	Provenance *provenance.Record `json:"provenance,omitempty"`
+	// Tracked says that the writer of the record also records the provenance. The steps of a batch omit it.
+	Tracked bool `json:"tracked,omitempty"`
 
 	Topic *topics.Def `json:"topic,omitempty"` // with the partitions to add
 	Index int         `json:"index,omitempty"` // of the first added partition

@@ -3,6 +3,7 @@ package catalog
 import (
 	"encoding/json"
 
+	"github.com/firemq/firemq/broker/internal/provenance"
 	"github.com/firemq/firemq/broker/internal/topics"
 	"github.com/firemq/firemq/broker/internal/trash"
 	"github.com/firemq/firemq/frames/table"
@@ -45,6 +46,9 @@ type Snapshot struct {
 	Deleted []Deleted
 	// Trash has the trash's highest ID and its losses. Its type is internal to FireMQ.
 	Trash trash.Notes
+	// Provenance has the topics whose ACLs cover entries of the trash, or is nil if they are unknown.
+	// Its type is internal to FireMQ.
+	Provenance *provenance.Record
 
 	// Warnings describe the unsupported contents of a document. Recovery logs them.
 	Warnings []string

@@ -46,6 +46,9 @@ func (a *Account) Usage() Usage {
 // NewID returns an unused Label.ID.
 func (a *Account) NewID() uint64 { return a.lastID.Add(1) }
 
+// LastID returns the highest ID in use.
+func (a *Account) LastID() uint64 { return a.lastID.Load() }
+
 // Recovered notes an ID that is in use. It must precede NewID.
 func (a *Account) Recovered(id uint64) { a.lastID.Store(max(a.lastID.Load(), id)) }
 

@@ -103,6 +103,8 @@ type Filter struct {
 	Since, Until int64
 	// Unprocessed omits acknowledged messages, unless ID or Reason selects them.
 	Unprocessed bool
+
+	hidden *[]uint64 // see Hide; a pointer keeps Filter comparable
 }
 
 // MatchesSource reports whether the filter can select anything of an object.
@@ -112,6 +114,9 @@ func (f *Filter) MatchesSource(o inventory.Object) bool {
 
 // Matches reports whether the filter can select a message of an entry, whatever its source.
 func (f *Filter) Matches(e *Entry) bool {
+	if f.hides(e.ID) {
+		return false
+	}
 	if f.Unprocessed && f.ID == 0 && f.Reason == 0 && e.Reason == Acknowledged {
 		return false
 	}
