@@ -33,6 +33,7 @@ type counted struct {
 // RemoveQueues needs an attached Review, and blocks. Errors: AccessRefused, and those of the review.
 func (c *Conn) RemoveQueues(a *BulkRemoval) *Error {
 	c.finishCollected()
+	c.review.bulk = true
 	a.Skipped = map[string]int{}
 	var selected []counted
 	for _, q := range a.Queues {
@@ -40,7 +41,7 @@ func (c *Conn) RemoveQueues(a *BulkRemoval) *Error {
 			a.Skipped[reason]++
 			continue
 		}
-		if e := c.mayRemove(a, q.name); e != nil {
+		if e := c.mayRemove(a, q); e != nil {
 			return e
 		}
 		selected = append(selected, counted{q: q})
@@ -66,11 +67,12 @@ func (c *Conn) RemoveQueues(a *BulkRemoval) *Error {
 }
 
 // mayRemove makes the checks of PurgeQueue or DeleteQueue.
-func (c *Conn) mayRemove(a *BulkRemoval, name string) *Error {
+func (c *Conn) mayRemove(a *BulkRemoval, q *Queue) *Error {
+	name := q.name
 	if !a.Delete {
 		return c.rights.AllowQueue(rightRead, name)
 	}
-	return cmp.Or(c.rights.AllowQueue(rightConfigure, name), c.rights.Guard().CheckDeletion(guard.Queue(name)))
+	return cmp.Or(c.rights.AllowQueue(rightConfigure, name), c.rights.Guard().CheckDeletion(guard.Queue(name)), c.mayBypassTrash(q))
 }
 
 func (c *Conn) whySkipped(a *BulkRemoval, q *Queue) string {
@@ -106,8 +108,9 @@ func (c *Conn) reviewDeletions(selected []counted) {
 		s := &selected[i]
 		names[i] = s.q.name
 		before := r.Lost
+		by := c.deleterOf(s.q)
 		c.b.topo.Lock()
-		plan := c.b.trash.planKeep(c.deleter(), s.q.object(), s.q)
+		plan := c.b.trash.planKeep(by, s.q.object(), s.q)
 		c.b.topo.Unlock()
 		r.Add(s.q.Contents().Deletion())
 		s.lost = r.Lost - before
@@ -129,7 +132,7 @@ func (c *Conn) reviewDeletions(selected []counted) {
 // removeCounted corrects the whole review by what the queue really loses. It skips a queue that has
 // grown beyond the limit of that review.
 func (c *Conn) removeCounted(a *BulkRemoval, whole *Review, s counted) {
-	part := &Review{Permanent: whole.Permanent, By: whole.By}
+	part := &Review{Permanent: whole.Permanent, By: whole.By, bulk: true}
 	whole.Lost -= s.lost
 	if whole.MaxLost != nil {
 		part.MaxLost = new(*whole.MaxLost - whole.Lost)

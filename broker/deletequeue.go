@@ -27,6 +27,9 @@ func (c *Conn) DeleteQueue(name string, ifUnused, ifEmpty bool) (int, *Error) {
 	if e := c.rights.Guard().CheckDeletion(guard.Queue(name)); e != nil {
 		return 0, e
 	}
+	if e := c.mayBypassTrash(q); e != nil {
+		return 0, e
+	}
 	c.review.addStranded(c.b, c.vhost.name, routeChange{queues: []string{name}})
 	return c.deletePermitted(q, ifUnused, ifEmpty)
 }
@@ -38,7 +41,7 @@ func (c *Conn) deletePermitted(q *Queue, ifUnused, ifEmpty bool) (int, *Error) {
 		defer c.promiseAll()
 	}
 	readByGroup := ifUnused && c.b.hubs.groupMembers(q) > 0
-	n, e := c.b.deleteQueueIf(q, c.begin(), c.deleter(), func() *Error {
+	n, e := c.b.deleteQueueIf(q, c.begin(), c.deleterOf(q), func() *Error {
 		switch {
 		case ifEmpty && q.contents().Messages.Waiting().Total() > 0:
 			return refuse(PreconditionFailed, "%s not empty", queueName(name, c.vhost.name))
@@ -77,9 +80,10 @@ func (b *Broker) deleteQueue(q *Queue, t *turn, still func() bool) int {
 func (b *Broker) deleteQueueIf(q *Queue, t *turn, by deleter, ok func() *Error) (int, *Error) {
 	b.topo.Lock()
 	listed := b.topo.storedQueue(q.vhost, q.name) == q // otherwise its topic or vhost has been deleted
-	var steps []*change
+	var steps, erasure []*change
 	if listed && !isHidden(q.name) {
 		steps = b.trash.planKeep(by, q.object(), q)
+		erasure = b.trash.planErasure(by, []*Queue{q}, steps)
 	}
 	q.mu.Lock()
 	if q.deleted || q.role == roleState && b.topo.deleted.Keeps(q.id) {
@@ -113,7 +117,7 @@ func (b *Broker) deleteQueueIf(q *Queue, t *turn, by deleter, ok func() *Error) 
 	if listed {
 		handover := q.owner != nil && q.owner.InHandover()
 		deletion := &change{Op: catalog.OpDeleteQueue, VHost: q.vhost, Name: q.name, Local: changeState{handover: handover}}
-		b.topo.mustCommit(append(steps, deletion)...)
+		b.topo.mustCommit(append(append(steps, deletion), erasure...)...)
 	}
 	b.topo.Unlock()
 
@@ -129,6 +133,9 @@ func (b *Broker) deleteQueueIf(q *Queue, t *turn, by deleter, ok func() *Error) 
 		q.deleteLog()
 	default:
 		q.forgetTrash(trash.Emptied)
+	}
+	if len(erasure) > 0 {
+		b.trash.free(trash.Emptied, endedBy(erasure))
 	}
 	b.timers.forget(q)
 	if q.IsStream() {

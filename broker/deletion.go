@@ -27,10 +27,13 @@ type deleter struct {
 	user      string
 	review    *Review // may be nil
 	automatic bool
+
+	restricted bool     // permissions apply
+	erasable   []*Queue // the predecessors that they admit; see deleterOf
 }
 
 func (c *Conn) deleter() deleter {
-	return deleter{user: cmp.Or(c.principal, c).actor(), review: c.review}
+	return deleter{user: cmp.Or(c.principal, c).actor(), review: c.review, restricted: true}
 }
 
 // actor names the origin of a removal. The connection of the admin socket has no user.
@@ -46,13 +49,14 @@ func (c *Conn) actor() string {
 func (tr *Trash) planKeep(by deleter, o Object, queues ...*Queue) []*change {
 	steps := tr.planKept(by, o, queues)
 	if by.review != nil {
-		tr.addErased(by.review, o, queues, steps)
+		tr.addErased(by, o, queues, steps)
 	}
 	return steps
 }
 
 // addErased adds the earlier entries that end with the queues that a plan does not keep.
-func (tr *Trash) addErased(r *Review, o Object, queues []*Queue, plan []*change) {
+func (tr *Trash) addErased(by deleter, o Object, queues []*Queue, plan []*change) {
+	r := by.review
 	var ending keptObject
 	for _, q := range queues {
 		if !q.IsStream() && (plan == nil || !q.usesTrash()) {
@@ -63,6 +67,11 @@ func (tr *Trash) addErased(r *Review, o Object, queues []*Queue, plan []*change)
 		for _, inner := range t.deleted.List(func(d *deleted.Object) bool { return d.VHost == o.VHost && !d.Sealed() }) {
 			ending.queues = append(ending.queues, t.keptQueues(inner.ID)...)
 		}
+	} else {
+		ending.queues = append(ending.queues, tr.erased(by, queues, plan)...)
+	}
+	if plan == nil {
+		tr.noteNamesakes(r, o, queues, ending.queues)
 	}
 	streamed, _ := ending.streamed()
 	if n := streamed + ending.binned(0).Messages; n > 0 {

@@ -25,6 +25,7 @@ type Review struct {
 	Expired int
 
 	update   *PolicyUpdate        // the action, if it changes policies
+	bulk     bool                 // the action removes many queues
 	undo     TrashUndo            // see Trash.Undo
 	arrivals map[Object]*arrivals // the messages that a previewed transfer adds to queues
 	forecast *forecast.Forecast   // has the settings after the action; may be nil

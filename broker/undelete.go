@@ -285,6 +285,8 @@ func (tr *Trash) releaseObjects(c *Conn, f TrashFilter) {
 		joined := exists && !o.Empty && o.Matches(&f)
 		if o.Kind == inventory.Queue && (o.Restored || joined) && o.drained() {
 			ended = append(ended, catalog.Deletion{ID: o.ID})
+		} else if joined {
+			tr.markJoined(&o)
 		}
 	}
 	tr.forget(trash.Restored, ended...)
