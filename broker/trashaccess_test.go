@@ -151,6 +151,23 @@ func TestDenyOnAnotherTopicLeavesTheTrashOpen(t *testing.T) {
 	n.same("restored", n.undelete("tap", "").Done, 1)
 }
 
+func TestRemovalAmongManyRoutesEndsBeforeTheNextCheck(t *testing.T) {
+	n := newDirNode(t)
+	n.createTopic("pay", 2)
+	for i := range 500 {
+		n.classic(fmt.Sprint("q", i))
+		n.ok(n.BindQueue(fmt.Sprint("q", i), "pay", "0", nil))
+	}
+	secret := n.purgeOf("q0", "secret")
+	n.ok(n.UnbindQueue("q0", "pay", "0", nil))
+	n.same("settled", n.vhost.copies.Settled(), false)
+	n.purgeOf("q0", "mine")
+	n.deny("guest", "pay", acl.Read)
+	n.expectClosed(TrashFilter{Name: "q0", ID: secret})
+	n.kill()
+	n.same("restored", n.undelete("q0", "").Done, 1)
+}
+
 func TestDenyCoversHeldMessagesStreamsAndRestoredVHosts(t *testing.T) {
 	eachInterruption(t, func(n *dirNode, interrupt func()) {
 		n.createTopic("pay", 2)

@@ -41,7 +41,7 @@ func (c *Conn) sees(o *deleted.Object) bool {
 	return o.Kind != inventory.VHost && !o.Sealed() && c.b.topo.vhosts[o.VHost] == c.vhost
 }
 
-// guardKept applies the ACLs that covered a queue before its deletion. It admits a queue that is not kept.
+// guardKept applies the ACLs of the topics that a deleted stream was part of. It admits a queue that is not kept.
 func (c *Conn) guardKept(op acl.Operation, q *Queue) *Error {
 	g := c.rights.Guard()
 	if !g.Restricts(op) {
@@ -53,11 +53,11 @@ func (c *Conn) guardKept(op acl.Operation, q *Queue) *Error {
 	if !kept {
 		return nil
 	}
-	topics, exchanges := o.Origins(q.name)
+	topics := o.Origins(q.name)
 	if q.IsStream() {
 		topics = append(topics, q.name)
 	}
-	return g.CheckDeleted(op, q.name, topics, exchanges)
+	return g.CheckDeleted(op, q.name, topics)
 }
 
 // mayReadTrash checks that the user may read the trash of these queues.

@@ -136,19 +136,12 @@ func (o *Object) renamed(name string) *catalog.Declarations {
 	return d
 }
 
-// Origins returns the topics that a deleted queue or stream was part of, and the exchanges that were
-// bound to it. Their ACLs still cover its messages.
-func (o *Object) Origins(queue string) (topicNames, exchanges []string) {
+// Origins returns the topics that a deleted stream was part of. Their ACLs still cover its messages.
+func (o *Object) Origins(queue string) (topicNames []string) {
 	for _, topic := range o.Defs.Topics {
 		if slices.ContainsFunc(topic.Partitions, func(p topics.Partition) bool { return p.Stream == queue }) {
 			topicNames = append(topicNames, topic.Name)
 		}
 	}
-	for _, b := range o.Defs.Bindings {
-		if !b.ToExchange && b.Dest == queue {
-			exchanges = append(exchanges, b.Source)
-		}
-	}
-	slices.Sort(exchanges)
-	return topicNames, slices.Compact(exchanges)
+	return topicNames
 }

@@ -14,7 +14,6 @@
 package guard
 
 import (
-	"cmp"
 	"math/bits"
 	"strings"
 
@@ -204,16 +203,9 @@ func (g *Guard) deniedOn(o Object) acl.Operations {
 	return denied
 }
 
-// CheckDeleted is Check for a queue or a stream in the trash, which was part of topics and was bound to
-// exchanges. A missing exchange counts as that of a topic.
-func (g *Guard) CheckDeleted(op acl.Operation, queue string, topics, exchanges []string) *base.Error {
-	e := g.refusal(Queue(queue), g.denialOf(op, topics...), "")
-	for i := 0; i < len(exchanges) && e == nil && op == acl.Read; i++ {
-		source := Exchange(exchanges[i])
-		copied, _ := g.topology.Topics(source)
-		e = cmp.Or(g.refusal(Queue(queue), g.denialOf(op, copied...), ", whose messages it could receive"), g.checkCopies(source))
-	}
-	return e
+// CheckDeleted is Check for a stream in the trash, which was part of topics. CheckRemoved covers copies.
+func (g *Guard) CheckDeleted(op acl.Operation, stream string, topics []string) *base.Error {
+	return g.refusal(Queue(stream), g.denialOf(op, topics...), "")
 }
 
 // CheckCreation checks the declaration of a stream.
