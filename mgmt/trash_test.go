@@ -9,6 +9,7 @@ import (
 
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/server"
 )
@@ -210,5 +211,27 @@ func TestInvalidConditionDoesNotSelectTheWholeTrash(t *testing.T) {
 		`"since":""`, `"until":"1h"`, `"since":"2025-01-02T00:00:00Z","until":"2025-01-01T00:00:00Z"`,
 	} {
 		c.want(400, "POST", "/trash/%2F/empty", `{"all":true,`+condition+`}`)
+	}
+}
+
+func TestEarlyEvictionIsReportedToItsReaders(t *testing.T) {
+	const stored = 30
+	c := startWith(t, server.Options{HTTP: "127.0.0.1:0", Data: t.TempDir(), Trash: server.TrashOptions{Bytes: 2 << 10}})
+	c.store("q", stored)
+	undo := c.undoOf("DELETE", "/queues/%2F/q/contents", nil)
+	var report api.Report
+	must.Eventually(t, "the report has the eviction", func() bool {
+		report = get[api.Report](c, "/health/report")
+		return strings.Contains(fmt.Sprint(report.Findings), "trash-evicted-early")
+	})
+	mgmt.CheckFinding(t, report, "trash-evicted-early", "q")
+	other := c.addUser("other", "monitoring")
+	other.grant("/", ".*", ".*", "^other$")
+	if shown := other.want(200, "GET", "/health/report", nil).body; strings.Contains(shown, "trash-evicted-early") {
+		t.Errorf("a user without the read permission sees the eviction: %s", shown)
+	}
+	result := c.transfer("/trash/%2F/restore", object{"source": "q", "id": undo.Steps[0].ID})
+	if m := result.Missing; m == nil || m.Messages+result.Done != stored || m.Reason != result.Reason {
+		t.Errorf("%+v, missing %+v", result, m)
 	}
 }
