@@ -188,6 +188,7 @@ func (t *topology) keep(v *VHost, d catalog.Deletion) {
 	case d.Kind == inventory.VHost:
 		o.Defs = t.vhostDeclarations(v)
 		t.deleted.Seal(v.name, d.ID)
+		t.b.trash.ledger().Seal(v.name, d.ID)
 	case len(queues) == 0:
 		return
 	default:
@@ -381,12 +382,13 @@ func (tr *Trash) objectCandidates() []trash.Candidate {
 	return tr.b.topo.deleted.Candidates(tr.keep(), tr.forget)
 }
 
-// markSealed hides or shows the bins that the deletion of a vhost covers. Broker.vhostChange is held.
-func (tr *Trash) markSealed(objects []keptObject, sealed bool) {
+// markSealed hides or shows the bins that the deletion of a vhost covers. deletion is its ID, or 0
+// to show them. Broker.vhostChange is held.
+func (tr *Trash) markSealed(objects []keptObject, deletion uint64) {
 	for _, o := range objects {
 		for _, q := range o.queues {
 			q.mu.Lock()
-			q.trash.vhostDeleted = sealed
+			q.trash.sealedBy = deletion
 			q.mu.Unlock()
 		}
 	}
@@ -450,7 +452,7 @@ func (r *recovery) installKept() {
 				q.keepDeleted(o.Label(), o.At)
 				q.deleted = true
 			}
-			q.trash.vhostDeleted = o.Sealed()
+			q.trash.sealedBy = o.SealedBy()
 			r.install(r.queues[q.id])
 			r.b.timers.forget(q)
 			t.suspend(q)

@@ -16,6 +16,7 @@ import (
 	"github.com/firemq/firemq/broker/internal/queuestate"
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/internal/topics"
+	"github.com/firemq/firemq/broker/internal/trash"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/dataformat"
@@ -212,7 +213,7 @@ func (t *topology) apply(c *change) (err error) {
 		t.forget(c)
 	case catalog.OpDeleteVHost:
 		t.end(c, t.deleted.ForgetVHost(v.name)...)
-		t.b.trash.ledger().Seal(v.name, true)
+		t.b.trash.ledger().Seal(v.name, trash.Permanent) // unless OpKeep has preceded
 		c.Local.removed = t.removeHidden(v)
 		c.Local.contents = t.removeVHost(v)
 		if t.recovering() {

@@ -272,7 +272,7 @@ func (tr *Trash) enforce() {
 		q.trash.bin.Entries(func(e trash.Entry, u trash.Usage) {
 			id, endOfSecond := e.ID, e.Last+999
 			candidates = append(candidates, trash.Candidate{
-				Usage: u, VHost: q.vhost, VHostDeleted: q.trash.vhostDeleted, ID: id, Rank: e.Rank, Expires: endOfSecond + q.keepFor(&e.Label),
+				Usage: u, VHost: q.vhost, VHostDeleted: q.trash.sealedBy != 0, ID: id, Rank: e.Rank, Expires: endOfSecond + q.keepFor(&e.Label),
 				Evict: func(bytes int64, why trash.Cause) { q.evict(id, bytes, why) },
 			})
 		})

@@ -28,7 +28,7 @@ func (tr *Trash) list(c *Conn, f TrashFilter, sources []*Queue) (entries []Trash
 		q.mu.Lock()
 		q.trash.bin.Entries(func(e trash.Entry, _ trash.Usage) {
 			e.Object, e.KeptUntil = q.object(), e.Last+q.keepFor(&e.Label)
-			e.SourceDeleted, e.VHostDeleted = q.deleted, q.trash.vhostDeleted
+			e.SourceDeleted, e.VHostDeleted = q.deleted, q.trash.sealedBy != 0
 			if f.Matches(&e) {
 				entries = append(entries, e)
 			}
@@ -49,7 +49,7 @@ func (tr *Trash) sources(c *Conn, f *TrashFilter) []*Queue {
 		}
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		return q.gone() || c != nil && q.trash.vhostDeleted
+		return q.gone() || c != nil && q.trash.sealedBy != 0
 	})
 	slices.SortFunc(queues, compareIDs)
 	return queues

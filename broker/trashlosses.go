@@ -27,7 +27,7 @@ func (q *Queue) rowOf(l *trash.Label, last int64) *trash.Row {
 	o := q.object()
 	return &trash.Row{
 		ID: l.ID, Kind: o.Kind, VHost: o.VHost, Name: o.Name, Reason: l.Reason, Weight: l.Weight(),
-		Until: last + q.keepFor(l), Sealed: q.trash.vhostDeleted,
+		Until: last + q.keepFor(l), Within: q.trash.sealedBy,
 	}
 }
 
@@ -106,6 +106,26 @@ func (tr *Trash) noteForgotten(why trash.Cause, list []catalog.Deletion) (done f
 	return tr.bracket(why, rows...)
 }
 
+// noteOversized counts the streams of a deleted vhost that have not fit into the trash. No lock is held.
+func (tr *Trash) noteOversized(d *catalog.Deletion, streams []*Queue) {
+	o, found := tr.objectWithID(d.ID)
+	loss := trash.Loss{Why: trash.SizeBound, First: d.At, Last: d.At, At: d.At}
+	if limits := tr.limits(); limits.Room < limits.Bytes {
+		loss.Why = trash.LowDisk
+	}
+	for _, q := range streams {
+		q.mu.Lock()
+		if q.usesTrash() && !slices.Contains(d.Kept, q.id) {
+			loss.Messages += q.ready()
+		}
+		q.mu.Unlock()
+	}
+	if found && loss.Messages > 0 {
+		tr.ledger().Add(tr.rowOfObject(&o), loss)
+		tr.saveLedger()
+	}
+}
+
 func (tr *Trash) objectWithID(id uint64) (_ keptObject, found bool) {
 	t := &tr.b.topo
 	t.RLock()
@@ -118,7 +138,7 @@ func (tr *Trash) rowOfObject(o *keptObject) *trash.Row {
 	label := o.Label()
 	r := &trash.Row{
 		ID: o.ID, Kind: o.Kind, VHost: o.VHost, Name: o.Name, Reason: trash.Deleted, Weight: label.Weight(),
-		Until: o.At + tr.keep(), Sealed: o.Sealed(),
+		Until: o.At + tr.keep(), Within: o.SealedBy(),
 	}
 	if r.Weight == trash.Wanted && o.Small && o.Brief && o.Kind == inventory.Queue {
 		r.Weight = trash.Trivial
@@ -130,7 +150,7 @@ func (tr *Trash) rowOfObject(o *keptObject) *trash.Row {
 func (tr *Trash) saveLedger() {
 	t := &tr.b.topo
 	t.Lock()
-	changes, early := tr.ledger().TakeChanges(func(vhost string) bool { return t.vhosts[vhost] != nil })
+	changes, early := tr.ledger().TakeChanges()
 	for changes != nil {
 		n := min(len(changes.Rows), rowsPerRecord)
 		t.log(&change{Op: catalog.OpForget, Deletion: new(catalog.Deletion), Trash: &trash.Notes{LastID: changes.LastID, Rows: changes.Rows[:n]}})
@@ -152,7 +172,7 @@ func (tr *Trash) logEvictions(rows []trash.Row) {
 	largest := slices.MaxFunc(rows, func(a, b trash.Row) int { return cmp.Compare(a.Messages(), b.Messages()) })
 	tr.b.log.Warn("the trash has evicted a purge or a deletion early, so it cannot be undone completely",
 		"vhost", largest.VHost, "source", largest.Name, "id", largest.ID, "other_entries", len(rows)-1,
-		"messages", all.Messages, "cause", all.Why())
+		"messages_so_far", all.Messages, "cause", all.Why())
 }
 
 // maintainLedger is a step of Trash.run. lastSave belongs to that goroutine.
@@ -164,6 +184,14 @@ func (tr *Trash) maintainLedger(lastSave *time.Time) {
 	if due || tr.ledger().Urgent() {
 		tr.saveLedger()
 		*lastSave = time.Now()
+	}
+}
+
+// flushLedger precedes a snapshot. A record after the last snapshot of a run would prevent the
+// checkpoint of a clean stop. No lock is held.
+func (tr *Trash) flushLedger() {
+	if tr.enabled() && tr.ledger().Urgent() {
+		tr.saveLedger()
 	}
 }
 

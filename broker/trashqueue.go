@@ -18,10 +18,10 @@ type queueTrash struct {
 	// protected is the queue's next sequence number at the last action that can push messages out.
 	// The bound of each queue does not apply to the earlier ones. A start counts as such an action,
 	// because it requeues the unacknowledged messages and continues an interrupted trim.
-	protected    uint64
-	sweeps       int32  // backlogs on their way to the bin, which no checkpoint could find
-	declaredAt   uint32 // Unix time in seconds; 0 for a queue from before the start
-	vhostDeleted bool
+	protected  uint64
+	sweeps     int32  // backlogs on their way to the bin, which no checkpoint could find
+	declaredAt uint32 // Unix time in seconds; 0 for a queue from before the start
+	sealedBy   uint64 // the ID of the deletion of its vhost, or 0
 }
 
 // trashRules has the label that each Removal gives a message. The list has no keys, so that a new

@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/firemq/firemq/broker/internal/browse"
@@ -25,41 +27,117 @@ func (tr *Trash) beginRestore(c *Conn, f TrashFilter) {
 	}
 }
 
-// compare sets what is missing of a restore that has ended. Only a selection by ID or by time stands
-// for an action that is to be undone. Any other takes what the trash has, and gets a note.
+// compare sets what is missing of a restore that has ended.
 func (tr *Trash) compare(c *Conn, f TrashFilter, a *Transfer, result *TrashRestored) {
 	if a.Match != nil || a.Sequences != nil { // the lost messages may not match
 		return
 	}
-	var missing TrashMissing
 	rows := tr.selectedRows(c, &f)
-	for i := range rows {
-		r := &rows[i]
-		if f.ID != 0 || f.Since != 0 && r.Evicted() > 0 || r.Early() {
-			missing.Add(r)
-		}
-	}
-	if f.ID != 0 && rows == nil && result.Scanned+len(result.Objects) == 0 && !browse.Continues(a.From) {
+	var missing TrashMissing
+	if f.ID == 0 { // the restore refuses an ID that the user may not read
+		missing.Withheld = len(tr.withheld(c, &f, func(Object) bool { return true }))
+	} else if rows == nil && result.Scanned+len(result.Objects) == 0 && !browse.Continues(a.From) {
 		entry := TrashFilter{Name: f.Name, Held: f.Held, ID: f.ID}
 		missing.Unknown = len(tr.List(c, entry)) == 0 && tr.selectedRows(c, &entry) == nil
+	}
+	tr.report(c, &f, rows, missing, result)
+}
+
+// report adds the losses of rows to what is missing. Only a selection by ID or by time stands for an
+// action that is to be undone. Any other takes what the trash has, and gets a note.
+func (tr *Trash) report(c *Conn, f *TrashFilter, rows []trash.Row, missing TrashMissing, result *TrashRestored) {
+	undoes := f.ID != 0 || f.Since != 0
+	for i := range rows {
+		if undoes || rows[i].Early() {
+			missing.Add(&rows[i])
+		}
 	}
 	switch {
 	case !missing.Any():
 		return
-	case f.ID != 0 || f.Since != 0:
+	case undoes:
 		result.Missing = &missing
 	default:
-		result.note("The trash has evicted %s of this source, because %s.", missing.What(), missing.Why())
+		result.note("Not everything has returned: %s.", &missing)
 	}
 	tr.markSeen(c.review, rows)
+}
+
+// TrashRange selects purges and deletions of queues, together with a filter whose ID is the first one or 0.
+type TrashRange struct {
+	Last    uint64
+	Matches func(queue string) bool
+	// FirstGone means that Knows was false for the first ID when the restore began. Entries expire in
+	// the order of their IDs, and leave no record.
+	FirstGone bool
+}
+
+// Knows reports whether an ID has an entry or a record of its end, in any vhost.
+func (tr *Trash) Knows(id uint64) bool { return tr.countKnown(id, id) > 0 }
+
+// CompareRange ends the restore of a range, and sets what is missing of it.
+func (tr *Trash) CompareRange(c *Conn, f TrashFilter, among TrashRange, result *TrashRestored) {
+	selects := func(o Object) bool { return o.Kind == inventory.Queue && among.Matches(o.Name) }
+	outside := func(id uint64) bool { return id < f.ID || id > among.Last }
+	missing := TrashMissing{Unknown: among.FirstGone}
+	var rows []trash.Row
+	for _, reason := range []trash.Reason{trash.Purged, trash.Deleted} {
+		if f.Reason != 0 && f.Reason != reason {
+			continue
+		}
+		part := &TrashFilter{Reason: reason, Since: f.Since, Until: f.Until}
+		rows = append(rows, slices.DeleteFunc(tr.selectedRows(c, part), func(r trash.Row) bool { return outside(r.ID) || !selects(r.Source()) })...)
+		missing.Withheld += len(slices.DeleteFunc(tr.withheld(c, part, selects), outside))
+	}
+	summary, found := tr.ledger().Summary(c.vhost.name)
+	overlaps := found && f.ID != 0 && summary.ID >= f.ID && summary.From <= among.Last
+	if overlaps && tr.countKnown(f.ID, among.Last) <= among.Last-f.ID {
+		rows = append(rows, summary)
+	}
+	tr.report(c, &f, rows, missing, result)
+}
+
+// countKnown counts the IDs of a range for Knows.
+func (tr *Trash) countKnown(first, last uint64) uint64 {
+	known := map[uint64]bool{}
+	for _, e := range tr.Entries(TrashFilter{}) {
+		known[e.ID] = true
+	}
+	for _, r := range tr.ledger().List(func(r *trash.Row) bool { return !r.Summary }) {
+		known[r.ID] = true
+	}
+	maps.DeleteFunc(known, func(id uint64, _ bool) bool { return id < first || id > last })
+	return uint64(len(known))
+}
+
+// withheld returns the IDs of the selected entries that the user may not read.
+func (tr *Trash) withheld(c *Conn, f *TrashFilter, selects func(Object) bool) (ids []uint64) {
+	for _, q := range tr.sources(c, f) {
+		switch {
+		case !selects(q.object()):
+		case c.mayReadTrash(q) != nil:
+			ids = append(ids, q.selectedEntries(f)...)
+		default:
+			denied, _ := c.deniedEntries(f, q)
+			ids = append(ids, denied...)
+		}
+	}
+	for _, o := range tr.namedObjects(c, f) {
+		if o.Matches(f) && selects(o.Source()) && c.mayReadTrash(o.queues...) != nil {
+			ids = append(ids, o.ID)
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
 }
 
 // selectedRows returns the rows that a filter selects in the connection's vhost, if the user may read
 // their sources.
 func (tr *Trash) selectedRows(c *Conn, f *TrashFilter) (rows []trash.Row) {
 	matches := func(r *trash.Row) bool {
-		e := trash.Entry{Label: trash.Label{ID: r.ID, Reason: r.Reason}, First: r.First, Last: r.Last}
-		return r.VHost == c.vhost.name && !r.Sealed && !r.Summary && f.MatchesSource(r.Source()) && f.Matches(&e)
+		last := cmp.Or(r.Last, r.Until) // a crash can precede the first count
+		e := trash.Entry{Label: trash.Label{ID: r.ID, Reason: r.Reason}, First: r.First, Last: last}
+		return r.VHost == c.vhost.name && !r.Sealed() && !r.Summary && f.MatchesSource(r.Source()) && f.Matches(&e)
 	}
 	if f.ID == 0 || f.Name == "" {
 		rows = tr.ledger().List(matches)
@@ -78,20 +156,6 @@ func (tr *Trash) markSeen(review *Review, rows []trash.Row) {
 	if !review.isDryRun() && tr.ledger().MarkSeen(rows) {
 		tr.signal()
 	}
-}
-
-// MissingAmong returns what has left the purges and deletions of the matching queues, with IDs from
-// first to last. known is false if the trash has no record of any such entry.
-func (tr *Trash) MissingAmong(c *Conn, first, last uint64, matches func(queue string) bool) (missing TrashMissing, known bool) {
-	rows := slices.DeleteFunc(tr.selectedRows(c, new(TrashFilter)), func(r trash.Row) bool {
-		requested := r.Kind == inventory.Queue && (r.Reason == trash.Purged || r.Reason == trash.Deleted)
-		return !requested || r.ID < first || r.ID > last || !matches(r.Name)
-	})
-	tr.markSeen(c.review, rows)
-	if summary, found := tr.ledger().Summary(c.vhost.name); found && summary.ID >= first {
-		rows = append(rows, summary)
-	}
-	return trash.MissingOf(rows), len(rows) > 0
 }
 
 // missingOfVHost returns what has left the deletion of a vhost, or nil. An ID of 0 selects the newest
@@ -133,7 +197,7 @@ func (tr *Trash) Evictions(c *Conn) (list []TrashEviction) {
 	now := tr.now()
 	for i, r := range rows {
 		if r.Early() && !r.Seen && r.Until > now {
-			list = append(list, TrashEviction{r.Source(), r.ID, r.At, r.Sealed, trash.MissingOf(rows[i : i+1])})
+			list = append(list, TrashEviction{r.Source(), r.ID, r.At, r.Sealed(), trash.MissingOf(rows[i : i+1])})
 		}
 	}
 	return list

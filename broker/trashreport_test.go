@@ -124,8 +124,15 @@ func TestLossesAreHiddenFromANewVHostOfThatName(t *testing.T) {
 		n.permit("guest", ".*", ".*", ".*")
 		n.reconnect()
 		interrupt()
-		_, known := n.b.trash.MissingAmong(n.Conn, 1, math.MaxUint64, func(string) bool { return true })
-		n.same("known, and evictions", []any{known, n.b.trash.Evictions(n.Conn)}, "[false []]")
+		for range 2 {
+			n.same("missing, and evictions", []any{n.missingOfRange(1, math.MaxUint64), n.b.trash.Evictions(n.Conn)}, "[<nil> []]")
+			n.deleteVHost()
+			interrupt()
+			n.undeleteVHost(n.b.trash.account.LastID())
+		}
+		n.ok(n.b.DeleteVHostWithReview("/", &Review{Permanent: true}))
+		n.undeleteVHost(2)
+		n.same("missing in the first vhost", n.missingOfRange(1, 1).Messages, 1)
 	})
 }
 
@@ -138,7 +145,7 @@ func TestRangeOfIDsCountsEvictedEmptyQueues(t *testing.T) {
 	}
 	n.b.trash.saveLedger()
 	n.kill()
-	missing, _ := n.b.trash.MissingAmong(n.Conn, 1, count, func(string) bool { return true })
+	missing := n.missingOfRange(1, count)
 	n.same("kept and missing", len(n.b.trash.Entries(TrashFilter{}))+missing.Objects, count)
 	n.same("evictions of reply queues", n.b.trash.Evictions(nil), "[]")
 }
@@ -155,4 +162,40 @@ func TestUndoByTimeIncludesTheBoundOfAQueue(t *testing.T) {
 	if r = n.restoreMessages(TrashFilter{Name: "q"}, Transfer{To: "out"}); r.Missing != nil {
 		t.Errorf("a restore of whatever is there misses %+v", r.Missing)
 	}
+}
+
+func (n *dirNode) missingOfRange(first, last uint64) *TrashMissing {
+	var result TrashRestored
+	n.b.trash.CompareRange(n.Conn, TrashFilter{ID: first}, TrashRange{Last: last, Matches: func(string) bool { return true }}, &result)
+	return result.Missing
+}
+
+func TestReplyQueuesDoNotFailACompleteUndo(t *testing.T) {
+	n := newDirNode(t)
+	n.classic("q")
+	id := n.purgeOf("q", "a")
+	n.expectUndo("q", id, 1, "")
+	for i := range deleted.MaxEmpty + trash.MaxRows + deleted.MaxEmpty/2 {
+		n.classic(fmt.Sprint("reply", i))
+		n.deleteStream(fmt.Sprint("reply", i))
+	}
+	n.b.trash.ledger().Prune(0, nil)
+	n.same("missing", n.missingOfRange(id, id) == nil, true)
+	n.expectUndo("q", id, 0, "")
+	n.same("the range of the reply queues is incomplete", n.missingOfRange(id+1, id+10).AtLeast, true)
+}
+
+func TestUndoOfAVHostCountsAnOversizedStream(t *testing.T) {
+	eachInterruption(t, func(n *dirNode, interrupt func()) {
+		n.room.Store(100_000)
+		n.classic("log", streamType)
+		n.put("log", repeated(strings.Repeat("x", 1000), 300))
+		n.reopen(func() {}) // samples the room after the write
+		n.deleteVHost()
+		n.must(n.b.store.Sync(n.b.topo.pos))
+		interrupt()
+		preview, _ := n.b.trash.RestoreVHost("/", 0, &Review{DryRun: true})
+		n.same("missing in the preview", preview.Missing.Messages, 300)
+		n.same("missing", n.undeleteVHost(0).Missing.Messages, 300)
+	})
 }

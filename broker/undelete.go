@@ -269,7 +269,7 @@ func (t *topology) restore(id uint64) (changed bool) {
 		return false
 	}
 	if o.Kind == inventory.VHost {
-		t.b.trash.ledger().Seal(o.VHost, false)
+		t.b.trash.ledger().Unseal(o.VHost, id)
 		t.restoreGrants(&o)
 	}
 	t.deleted.Restore(id)
@@ -372,6 +372,9 @@ func (tr *Trash) redeclareVHost(name string, id uint64, r *Review, result *Trash
 	defer b.vhostChange.Unlock()
 	found := tr.deletedVHosts(name, id)
 	if len(found) == 0 {
+		if id == 0 && b.HasVHost(name) { // a loss may be that of an unrelated vhost
+			return nil, noDeletedVHost(name)
+		}
 		if missing := tr.missingOfVHost(name, id, r); missing != nil && missing.Objects > 0 {
 			return nil, refuse(NotFound, "cannot restore vhost '%s': %s", name, missing)
 		}
@@ -393,13 +396,17 @@ func (tr *Trash) redeclareVHost(name string, id uint64, r *Review, result *Trash
 	}
 	covered := tr.coveredBy(o.ID)
 	v, e := b.topo.redeclareVHost(o, func() *Error { return r.Approve(returning(o.Source(), messages)) })
+	if v == nil && r.isDryRun() { // a preview compares too
+		return o, e
+	}
 	if v == nil {
 		return nil, e
 	}
 	result.Objects = []Object{o.Source()}
 	result.Done, _ = o.streamed()
 	o.noteLosses(result)
-	tr.markSealed(covered, false)
+	tr.markSealed(covered, 0)
+	tr.ledger().Unseal(name, o.ID)   // again, for an eviction since the record
 	e = cmp.Or(tr.syncTopology(), e) // only committed records can be read
 	if err := b.hubs.loadRestored(name, State{b, v}); err != nil {
 		b.log.Error("cannot load the protocol state of a restored vhost; check the disk and restart the broker", "vhost", name, "error", err)

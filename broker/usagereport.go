@@ -191,7 +191,7 @@ func (r *usageReport) files() usage.Files {
 		q.mu.Lock()
 		q.trash.bin.Entries(func(_ trash.Entry, u trash.Usage) {
 			f.TrashedMessages += u.Bytes
-			if !q.trash.vhostDeleted { // another team may have its name now
+			if q.trash.sealedBy == 0 { // another team may have its name now
 				trashed[q.vhost] += u.Bytes
 			}
 		})

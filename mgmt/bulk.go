@@ -78,13 +78,22 @@ func removeQueues(deletes bool) func(*request, input[ops.QueuePattern]) error {
 
 // bulkCursor is the place of a restore by pattern: an entry, and the place among its messages.
 type bulkCursor struct {
-	id    uint64
-	inner string
+	id        uint64
+	inner     string
+	firstGone bool // see broker.TrashRange
 }
 
-func (c bulkCursor) String() string { return fmt.Sprintf("%d/%s", c.id, c.inner) }
+const firstGoneMark = "-"
+
+func (c bulkCursor) String() string {
+	if c.firstGone {
+		return fmt.Sprintf("%s%d/%s", firstGoneMark, c.id, c.inner)
+	}
+	return fmt.Sprintf("%d/%s", c.id, c.inner)
+}
 
 func parseBulkCursor(text string) (c bulkCursor, err error) {
+	text, c.firstGone = strings.CutPrefix(text, firstGoneMark)
 	id, inner, _ := strings.Cut(cmp.Or(text, "0"), "/")
 	c.id, err = strconv.ParseUint(id, 10, 64)
 	if err != nil {
@@ -135,12 +144,15 @@ func (r *request) restoreQueues(in *ops.TrashRestore, f broker.TrashFilter) erro
 	if err != nil {
 		return err
 	}
+	if f.ID != 0 && at.id == 0 {
+		at.firstGone = !r.trash().Knows(f.ID)
+	}
 	total, began := new(api.Transferred), time.Now()
 	var restored broker.TrashRestored
 	err = r.act(func(c *broker.Conn) error {
 		for _, entry := range entries {
 			if entry.ID != at.id {
-				at = bulkCursor{id: entry.ID}
+				at = bulkCursor{id: entry.ID, firstGone: at.firstGone}
 			}
 			a := &broker.Transfer{Deed: broker.Move}
 			selection := ops.MessageSelection{All: true, Limit: in.Limit, Cursor: at.inner}
@@ -163,12 +175,9 @@ func (r *request) restoreQueues(in *ops.TrashRestore, f broker.TrashFilter) erro
 				return nil
 			}
 		}
-		if f.ID != 0 {
-			expr, _ := pattern.Compile(f.Name) // matchingEntries has checked it
-			missing, known := r.trash().MissingAmong(c, f.ID, last, expr.MatchString)
-			missing.Unknown = !known && at.id == 0
-			setMissing(total, &missing)
-		}
+		expr, _ := pattern.Compile(f.Name) // matchingEntries has checked it
+		r.trash().CompareRange(c, f, broker.TrashRange{Last: last, Matches: expr.MatchString, FirstGone: at.firstGone}, &restored)
+		setMissing(total, restored.Missing)
 		return nil
 	})
 	total.Cursor, total.Restored = at.String(), restoredOf(&restored)

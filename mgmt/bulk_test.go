@@ -133,3 +133,48 @@ func TestBulkDeletionObeysDenies(t *testing.T) {
 		app.want(401, "DELETE", path, nil)
 	}
 }
+
+func TestBulkUndoSaysWhatIsMissing(t *testing.T) {
+	const restore = "/trash/%2F/restore"
+	c := startWithTrash(t)
+	for _, name := range []string{"tmp.erased", "tmp.hidden", "tmp.open"} {
+		c.fillStored(name, 2)
+	}
+	_, undo := c.removeQueues("queues?pattern=^tmp")
+	c.want(200, "POST", "/trash/%2F/empty", object{"source": "tmp.erased"})
+	user := c.addUser("ops", "management")
+	user.grant("/", ".*", ".*", "erased|open")
+	for _, selection := range []object{undo, {"source": "^tmp", "pattern": true, "since": "2000-01-01T00:00:00Z"}} {
+		for _, r := range []api.Transferred{*user.preview("POST", restore, selection).Transfer, user.transfer(restore, selection)} {
+			if m := r.Missing; m == nil || m.Messages != 2 || m.Withheld != 1 {
+				t.Errorf("%v: %+v, missing %+v", selection, r, m)
+			}
+		}
+	}
+	r := user.transfer(restore, object{"source": "^tmp", "pattern": true})
+	if r.Missing != nil || !strings.Contains(r.Restored.Notes[0], "1 selected entry stays in the trash") {
+		t.Errorf("without an ID or a time: %+v", r)
+	}
+	c.fillStored("tmp.erased", 0)
+	if m := c.transfer(restore, object{"source": "tmp.erased", "since": "2000-01-01T00:00:00Z"}).Missing; m == nil || m.Messages != 2 {
+		t.Errorf("of one queue: missing %+v", m)
+	}
+}
+
+func TestBulkUndoFailsIfItsFirstEntryIsUnknown(t *testing.T) {
+	c := startWithTrash(t)
+	c.fillStored("tmp", 3)
+	c.preview("DELETE", "/queues/%2F/tmp", nil) // it takes the ID 1, which then has no record, like an expired one
+	_, undo := c.removeQueues("queues/contents?pattern=^tmp")
+	undo["id"] = 1
+	undo["limit"] = 1
+	r := api.Transferred{More: true}
+	for r.More {
+		undo["cursor"] = r.Cursor
+		r = c.transfer("/trash/%2F/restore", undo)
+	}
+	if r.Missing == nil || !r.Missing.AtLeast {
+		t.Errorf("%+v", r)
+	}
+	c.wantMessages(map[string]int{"tmp": 3})
+}

@@ -177,7 +177,7 @@ func setMissing(result *api.Transferred, m *broker.TrashMissing) {
 	if m == nil || !m.Any() {
 		return
 	}
-	result.Missing = &api.Missing{Messages: m.Messages, Objects: m.Objects, AtLeast: m.AtLeast || m.Unknown, Reason: m.String()}
+	result.Missing = &api.Missing{Messages: m.Messages, Objects: m.Objects, AtLeast: m.AtLeast || m.Unknown, Withheld: m.Withheld, Reason: m.String()}
 	result.Reason = cmp.Or(result.Reason, result.Missing.Reason)
 }
 

@@ -41,10 +41,11 @@ type Restored struct {
 	Notes   []string `json:"notes"` // sentences
 }
 
-// Missing is the part of a restore's selection that the trash no longer has.
+// Missing is the part of a restore's selection that has not returned.
 type Missing struct {
 	Messages int    `json:"messages"`
 	Objects  int    `json:"objects"`  // deleted queues, streams, topics or vhosts whose definitions are gone
 	AtLeast  bool   `json:"at_least"` // more can be missing, or nothing is known of the selected ID
+	Withheld int    `json:"withheld"` // entries that the user may not read
 	Reason   string `json:"reason"`   // says what is missing and why
 }

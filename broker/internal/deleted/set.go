@@ -49,7 +49,15 @@ func (o *Object) Label() trash.Label {
 }
 
 // Sealed reports whether the object is, or was in, a vhost that is deleted.
-func (o *Object) Sealed() bool { return o.Within != 0 || o.Kind == inventory.VHost && !o.Restored }
+func (o *Object) Sealed() bool { return o.SealedBy() != 0 }
+
+// SealedBy returns the ID of the deletion of that vhost, or 0.
+func (o *Object) SealedBy() uint64 {
+	if o.Within == 0 && o.Kind == inventory.VHost && !o.Restored {
+		return o.ID
+	}
+	return o.Within
+}
 
 // Source names the object.
 func (o *Object) Source() inventory.Object {

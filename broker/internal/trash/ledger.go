@@ -3,6 +3,7 @@ package trash
 import (
 	"cmp"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 
@@ -29,13 +30,20 @@ type Row struct {
 	Begun bool `json:"begun,omitempty"`
 	// AtLeast means that a crash may have interrupted the counting.
 	AtLeast bool `json:"at_least,omitempty"`
-	// Sealed hides the row from a new vhost of that name.
-	Sealed bool `json:"sealed,omitempty"`
+	// Within is the ID of the deletion of its vhost, or Permanent. It hides the row from other vhosts of that name.
+	Within uint64 `json:"within,omitempty"`
 	// Seen means that a restore has reported the loss, or that an operator has emptied the entry.
 	Seen bool `json:"seen,omitempty"`
-	// Summary stands for the dropped rows of requested removals in the vhost, up to ID.
-	Summary bool `json:"summary,omitempty"`
+	// Summary stands for the dropped rows of requested removals in the vhost, with IDs from From to ID.
+	Summary bool   `json:"summary,omitempty"`
+	From    uint64 `json:"from,omitempty"`
 }
+
+// Permanent is Row.Within after a deletion that has bypassed the trash.
+const Permanent = math.MaxInt64
+
+// Sealed reports whether the row's vhost is deleted.
+func (r *Row) Sealed() bool { return r.Within != 0 }
 
 // Weight says how much a loss matters. The definitions store these numbers.
 type Weight uint8
@@ -242,13 +250,19 @@ func (l *Ledger) MarkSeen(rows []Row) (changed bool) {
 	return changed
 }
 
-// Seal hides or shows the rows of a vhost. A replay of the vhost's record repeats it, so it is no change.
-func (l *Ledger) Seal(vhost string, sealed bool) {
+// Seal sets Within in the rows of a vhost that lack it.
+func (l *Ledger) Seal(vhost string, deletion uint64) { l.move(vhost, 0, deletion) }
+
+// Unseal reverses Seal.
+func (l *Ledger) Unseal(vhost string, deletion uint64) { l.move(vhost, deletion, 0) }
+
+func (l *Ledger) move(vhost string, from, to uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, r := range l.rows {
-		if r.VHost == vhost {
-			r.Sealed = sealed
+		if r.VHost == vhost && r.Within == from {
+			r.Within = to
+			l.mark(r)
 		}
 	}
 }
@@ -294,9 +308,9 @@ func (l *Ledger) Urgent() bool {
 	return l.urgent
 }
 
-// TakeChanges returns nil if nothing has changed since the last call. It seals the rows whose vhost
-// does not exist. early has the rows whose first Early loss is now counted.
-func (l *Ledger) TakeChanges(exists func(vhost string) bool) (changes *Notes, early []Row) {
+// TakeChanges returns nil if nothing has changed since the last call. early has the rows whose first
+// Early loss is now counted.
+func (l *Ledger) TakeChanges() (changes *Notes, early []Row) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.changed) == 0 && l.takenID == l.lastID {
@@ -305,7 +319,6 @@ func (l *Ledger) TakeChanges(exists func(vhost string) bool) (changes *Notes, ea
 	changes = &Notes{LastID: l.lastID}
 	for key := range l.changed {
 		r := l.rows[key]
-		r.Sealed = r.Sealed || !exists(r.VHost)
 		changes.Rows = append(changes.Rows, r.stored())
 		if r.open == 0 && r.Early() && !r.logged {
 			r.logged = true
@@ -362,7 +375,7 @@ func (l *Ledger) Prune(now int64, live map[Key]bool) {
 		case r.Until <= now:
 			l.drop(r)
 		case !r.Summary:
-			owner := Owner(r.VHost, r.Sealed)
+			owner := Owner(r.VHost, r.Sealed())
 			byOwner[owner] = append(byOwner[owner], r)
 		}
 	}
@@ -379,16 +392,17 @@ func (l *Ledger) Prune(now int64, live map[Key]bool) {
 
 func (l *Ledger) keepBest(rows []*row, keep int) {
 	worth := func(r *row) int {
-		if !r.HasLoss() {
-			return -1
+		if r.HasLoss() {
+			return 2*int(r.Weight) + 1
 		}
-		return int(r.Weight)
+		return 2 * int(r.Weight)
 	}
 	slices.SortFunc(rows, func(a, b *row) int { return cmp.Or(cmp.Compare(worth(b), worth(a)), cmp.Compare(b.ID, a.ID)) })
 	for _, r := range rows[keep:] {
 		l.drop(r)
-		if worth(r) >= int(Trivial) && !r.Sealed { // a range of IDs could otherwise look complete
+		if r.HasLoss() && r.Weight >= Trivial && !r.Sealed() { // a range of IDs could otherwise look complete
 			summary := l.touch(&Row{VHost: r.VHost, Until: r.Until, Summary: true})
+			summary.From = min(cmp.Or(summary.From, r.ID), r.ID)
 			summary.ID = max(summary.ID, r.ID)
 		}
 	}

@@ -13,11 +13,9 @@ func purge(id uint64, vhost string) *Row {
 	return &Row{ID: id, Kind: inventory.Queue, VHost: vhost, Name: "q", Reason: Purged, Weight: Wanted, Until: 1000}
 }
 
-func anyVHost(string) bool { return true }
-
 // replay applies the ledger's changes to another one, as a start does with the journal.
 func replay(t *testing.T, from, to *Ledger) {
-	changes, _ := from.TakeChanges(anyVHost)
+	changes, _ := from.TakeChanges()
 	var decoded Notes
 	must.Succeed(t, json.Unmarshal(must.Get(json.Marshal(changes))(t), &decoded))
 	to.Load(&decoded)
@@ -52,7 +50,7 @@ func TestEarlyEvictionIsReportedOnce(t *testing.T) {
 		l.Add(reply, Loss{Why: MemoryBound, Definition: true})
 		l.Add(purge(3, "/"), Loss{Why: Emptied, Messages: 1})
 		l.Add(purge(4, "/"), Loss{Why: TimedOut, Messages: 1})
-		if changes, early := l.TakeChanges(anyVHost); len(early) != want || len(changes.Rows) != 3 {
+		if changes, early := l.TakeChanges(); len(early) != want || len(changes.Rows) != 3 {
 			t.Errorf("got the changes %+v and the early evictions %+v, want %d of those", changes, early, want)
 		}
 	}

@@ -14,6 +14,8 @@ type Missing struct {
 	AtLeast  bool // more can be missing
 	// Unknown means that the trash knows nothing of the selected ID, so it cannot count anything.
 	Unknown bool
+	// Withheld counts the selected entries that stay in the trash, because the user may not read them.
+	Withheld int
 
 	causes [Causes]bool
 }
@@ -40,7 +42,9 @@ func (m *Missing) Add(r *Row) {
 }
 
 // Any reports whether the restore is incomplete.
-func (m *Missing) Any() bool { return m.Messages+m.Objects > 0 || m.AtLeast || m.Unknown }
+func (m *Missing) Any() bool { return m.hasLoss() || m.Unknown || m.Withheld > 0 }
+
+func (m *Missing) hasLoss() bool { return m.Messages+m.Objects > 0 || m.AtLeast }
 
 var explanations = [Causes]string{
 	Emptied:     "the entry was erased, or its source was deleted permanently",
@@ -87,8 +91,18 @@ func (m *Missing) Why() string {
 
 // String says what is missing and why.
 func (m *Missing) String() string {
-	if m.Unknown {
-		return "the trash has no such entry for this source. Its time may have passed; see firemq ctl trash list"
+	var parts []string
+	if m.hasLoss() {
+		parts = append(parts, fmt.Sprintf("the trash has lost %s of the selection, because %s", m.What(), m.Why()))
 	}
-	return fmt.Sprintf("the trash has lost %s of the selection, because %s", m.What(), m.Why())
+	switch {
+	case m.Withheld == 1:
+		parts = append(parts, "1 selected entry stays in the trash, because the user may not read it")
+	case m.Withheld > 1:
+		parts = append(parts, fmt.Sprintf("%d selected entries stay in the trash, because the user may not read them", m.Withheld))
+	}
+	if m.Unknown {
+		parts = append(parts, "the trash has no such entry for this source and ID. Its time may have passed; see firemq ctl trash list")
+	}
+	return strings.Join(parts, "; ")
 }
