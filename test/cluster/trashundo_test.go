@@ -13,7 +13,6 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/must"
-	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -119,10 +118,22 @@ func (n *node) trashedIDs(vhost, queue, entry string) messageIDs {
 	return n.browseIDs("/trash/"+url.PathEscape(vhost)+"/messages", url.Values{"source": {queue}, "id": {entry}})
 }
 
-func (n *node) trashList() (list ops.Trash) {
-	n.c.t.Helper()
-	apiAt(n.address(n.http)).Get(n.c.t, "/api/trash?count=10000", &list)
-	return list
+// trashSpace returns the size of the trash and its current limit, in bytes.
+func (c *cluster) trashSpace() (size, limit int64) {
+	leader := c.healthy()[0]
+	metrics := fetch(leader.address(leader.http), "/metrics")
+	value := func(name string) int64 {
+		_, rest, _ := strings.Cut(metrics, "\n"+name+" ")
+		text, _, _ := strings.Cut(rest, "\n")
+		return int64(must.Get(strconv.ParseFloat(text, 64))(c.t))
+	}
+	return value("firemq_trash_bytes"), value("firemq_trash_limit_bytes")
+}
+
+// trashRoom returns the trash's current limit in MiB.
+func (c *cluster) trashRoom() int {
+	_, limit := c.trashSpace()
+	return int(limit >> 20)
 }
 
 // undoablePurge is a purge of the queue "q", and the first entry of the trash.
@@ -173,7 +184,7 @@ func (c *cluster) purgeOnTightDisk(count, size int) *undoablePurge {
 	room := count*(size+128)>>20 + 6 // MiB
 	c.await("the trash has little room", func() bool {
 		c.setMargin(trashHeadroom + room) // again, if a node has preallocated a file meanwhile
-		got := int(*n.trashList().MaxBytes >> 20)
+		got := c.trashRoom()
 		return got >= room-2 && got <= room+2
 	})
 	return n.purgeIntoTrash(count)
@@ -210,7 +221,7 @@ func (p *undoablePurge) finish(n *node) int {
 	for _, n := range p.nodes {
 		n.setFree(1000)
 	}
-	p.await("the free space is noticed", func() bool { return *n.trashList().MaxBytes > 500<<20 })
+	p.await("the free space is noticed", func() bool { return p.trashRoom() > 500 })
 	r, duplicates := p.restore(n)
 	if r.Code != 0 || n.trashed("q") > 0 {
 		p.t.Fatal("the restore is incomplete although the disk has space")
@@ -302,7 +313,7 @@ func TestStoppedRestoreKeepsTheRestAcrossACrashAsRoot(t *testing.T) {
 		n.mustCtl(append(p.undo, "--limit=100")...)
 		for range 2 {
 			c.setMargin(trashHeadroom - 10)
-			c.await("the tight disk is noticed", func() bool { return *n.trashList().MaxBytes < 500<<20 })
+			c.await("the tight disk is noticed", func() bool { return c.trashRoom() < 500 })
 			if r, _ := p.restore(n); r.Code != 1 || n.trashed("q") != count-100 {
 				t.Fatal("the restore has not stopped")
 			}
