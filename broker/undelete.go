@@ -87,6 +87,11 @@ func (tr *Trash) restoreObjects(c *Conn, f TrashFilter, a *Transfer, r *TrashRes
 		return false, e
 	}
 	messages, _ := o.streamed()
+	// A deletion without messages ends when its queue returns for another entry. Its own undo command
+	// must then find nothing missing.
+	if isQueue && !c.review.isDryRun() && o.binned(o.ID).Messages == 0 && tr.ledger().Begin(tr.rowOfObject(o)) {
+		tr.saveLedger()
+	}
 	if e := c.redeclareDeleted(o, &plan, name); e != nil {
 		return false, e
 	}

@@ -13,6 +13,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/tier"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -325,4 +326,18 @@ func TestStoppedRestoreKeepsTheRestAcrossACrashAsRoot(t *testing.T) {
 			t.Errorf("the queue has %d duplicates", duplicates)
 		}
 	})
+}
+
+// The undo of the purge also recreates the queue, which leaves nothing of the deletion to undo.
+func TestUndoOfADeletionSucceedsAfterItsQueueHasReturned(t *testing.T) {
+	tier.System(t)
+	c := newSingle(t).start()
+	n := c.fillQueue(1, 10)
+	purge := n.purgeIntoTrash(1)
+	undoDeletion := printedUndo(n.mustCtl("delete-queue", "q"))
+	n.mustCtl(purge.undo...)
+	n.mustCtl(undoDeletion...)
+	n.kill()
+	c.start()
+	n.mustCtl(undoDeletion...)
 }
