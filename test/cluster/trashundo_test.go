@@ -268,7 +268,6 @@ func TestRestoreWithRateOnATightDiskLosesNothingAsRoot(t *testing.T) {
 	withLargeTrash(t, func(t *testing.T, c *cluster) { c.checkTightRestore(1000, 85_000, "--rate=400") })
 }
 
-// A crash between a copy and the removal of its original can duplicate a message.
 func TestInterruptedRestoreOnATightDiskLosesNothingAsRoot(t *testing.T) {
 	withLargeTrash(t, func(t *testing.T, c *cluster) {
 		p := c.purgeOnTightDisk(8500, 10_000)
@@ -299,8 +298,8 @@ func TestInterruptedRestoreOnATightDiskLosesNothingAsRoot(t *testing.T) {
 		leader.start()
 		n := c.healthy()[0]
 		p.restore(n)
-		if duplicates := p.finish(n); duplicates > 2000 {
-			t.Errorf("the queue has %d duplicates, which is more than one request restores", duplicates)
+		if duplicates := p.finish(n); duplicates > 0 {
+			t.Errorf("the queue has %d duplicates", duplicates)
 		}
 	})
 }
