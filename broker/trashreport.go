@@ -15,10 +15,11 @@ import (
 // TrashMissing is the part of a restore's selection that the trash no longer has.
 type TrashMissing = trash.Missing
 
-// beginRestore notes the entries that a restore selects, so that repeating it finds nothing missing.
-func (tr *Trash) beginRestore(c *Conn, f TrashFilter) {
+// BeginRestore notes the entries that a restore selects, so that repeating it finds nothing missing.
+// Restore calls it, but one earlier call for many entries saves a record for each.
+func (tr *Trash) BeginRestore(entries []TrashEntry) {
 	added := false
-	for _, e := range tr.List(c, f) {
+	for _, e := range entries {
 		r := &trash.Row{ID: e.ID, Kind: e.Kind, VHost: e.VHost, Name: e.Name, Reason: e.Reason, Weight: e.Weight(), Until: e.KeptUntil}
 		added = tr.ledger().Begin(r) || added
 	}

@@ -131,7 +131,7 @@ func (tr *Trash) Restore(c *Conn, f TrashFilter, a *Transfer) (TrashRestored, *E
 		return TrashRestored{Transferred: Transferred{Page: Page{Next: a.From}}}, e
 	}
 	if !browse.Continues(a.From) && !c.review.isDryRun() {
-		tr.beginRestore(c, f)
+		tr.BeginRestore(tr.List(c, f))
 	}
 	result, e := tr.restore(c, f, a)
 	previewed := c.review != nil && c.review.Stopped

@@ -150,6 +150,9 @@ func (r *request) restoreQueues(in *ops.TrashRestore, f broker.TrashFilter) erro
 	total, began := new(api.Transferred), time.Now()
 	var restored broker.TrashRestored
 	err = r.act(func(c *broker.Conn) error {
+		if !r.isPreview() {
+			r.trash().BeginRestore(entries)
+		}
 		for _, entry := range entries {
 			if entry.ID != at.id {
 				at = bulkCursor{id: entry.ID, firstGone: at.firstGone}

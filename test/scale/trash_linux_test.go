@@ -1,6 +1,7 @@
 package scale
 
 import (
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -14,6 +15,8 @@ import (
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
+var previousTrash = flag.Bool("previous-trash", false, "turn the trash on in the previous release too")
+
 type figures = map[string]float64
 
 // pairWithPrevious alternates between the previous release, which has no trash, and this one. For each
@@ -26,12 +29,16 @@ func pairWithPrevious(b *testing.B, measure func(o brokertest.Options, hasTrash 
 	samples := map[string][]float64{}
 	for first := true; b.Loop(); first = !first {
 		results := map[bool]figures{}
-		for _, hasTrash := range []bool{first, !first} {
-			o := brokertest.Options{Data: b.TempDir(), Binary: previous, Env: []string{"FIREMQ_TRASH_KEEP=0"}}
-			if hasTrash {
-				o.Binary, o.Env = "", []string{"FIREMQ_TRASH_SIZE=100%"}
+		for _, isNew := range []bool{first, !first} {
+			o := brokertest.Options{Data: b.TempDir(), Env: []string{"FIREMQ_TRASH_KEEP=0"}}
+			if !isNew {
+				o.Binary = previous
 			}
-			results[hasTrash] = measure(o, hasTrash)
+			hasTrash := isNew || *previousTrash
+			if hasTrash {
+				o.Env = []string{"FIREMQ_TRASH_SIZE=100%"}
+			}
+			results[isNew] = measure(o, hasTrash)
 			must.Succeed(b, os.RemoveAll(o.Data))
 		}
 		b.Logf("previous %v, now %v", results[false], results[true])
