@@ -3,16 +3,7 @@ package quota
 import (
 	"sync"
 	"sync/atomic"
-	"time"
-
-	"github.com/firemq/firemq/internal/monotonic"
 )
-
-// maxSleep is how soon a throttled client notices that its limit has changed.
-const maxSleep = time.Second
-
-// longWait is the wait for a rate from which a client is Slowed.
-const longWait = 50 * turnLength
 
 // Connection is the connection behind a Client. Any goroutine may call its methods.
 type Connection interface {
@@ -29,11 +20,9 @@ type Client struct {
 	conn   Connection
 	owners [2]*Owner // the vhost and the user
 
-	active      bool                      // see Refresh
-	ticket      bool                      // the next message is admitted
-	shares      *[2][len(rateNames)]Share // by owner; nil until it has had a limit
-	slowedUntil int64                     // see Slowed
-	turnAt      int64                     // up to which NextTurn has counted the wait
+	active bool // see Refresh
+	ticket bool // the next message is admitted
+	pacing
 
 	advisory  bool        // its protocol asks it to stop, so publishes can be in flight; immutable
 	warned    atomic.Bool // it was asked before it could publish
@@ -43,9 +32,7 @@ type Client struct {
 	sinceAck  atomic.Int64 // bytes that it has published on a reserve
 
 	mu        sync.Mutex            // orders the calls of conn; taken before Owner.mu
-	blockedBy atomic.Pointer[Space] // changes under mu, like throttled
-	throttled atomic.Bool
-	timer     *time.Timer
+	blockedBy atomic.Pointer[Space] // changes under mu
 	closed    bool
 }
 
@@ -73,17 +60,11 @@ func (c *Client) FullVHost() *Space {
 
 // Close ends the client's waits without resuming it, and gives up its booked turns.
 func (c *Client) Close() {
-	if c.shares != nil {
-		for i := range c.shares {
-			c.useRates(i, &noLimits, monotonic.Nanos())
-		}
-	}
+	c.leaveRates()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.closed = true
-	if c.timer != nil {
-		c.timer.Stop()
-	}
+	c.stopTimer()
 	if c.BlockedBy() != nil {
 		c.owners[0].removeWaiter(c)
 	}
@@ -110,20 +91,9 @@ func (c *Client) Admit() bool {
 	if c.throttled.Load() || !c.enter(c.FullVHost()) {
 		return false
 	}
-	delay := c.Delay()
-	if delay > 0 {
-		c.throttle(delay)
-	}
-	if delay > longWait {
-		c.slowedUntil = monotonic.Nanos() + int64(delay+maxSleep)
-	}
-	c.ticket = delay == 0
+	c.ticket = c.takeTurn()
 	return c.ticket
 }
-
-// Slowed reports whether the client has recently waited long for its turn, as it does among many others.
-// Most of a large read would then wait in memory.
-func (c *Client) Slowed() bool { return monotonic.Nanos() < c.slowedUntil }
 
 // Admitted reports whether Admit has accepted a message that is not published yet.
 func (c *Client) Admitted() bool { return c.ticket }
@@ -223,80 +193,13 @@ func (c *Client) unblock(s *Space) {
 	}
 }
 
-// Delay books the client's next turn at its rates. If the result is positive, the caller waits that
-// long and asks again.
-func (c *Client) Delay() time.Duration {
-	delay, counter := c.book(monotonic.Nanos())
-	delay = min(delay, maxSleep)
-	if counter != nil {
-		counter.Add(int64(delay))
-	}
-	return delay
-}
-
-// NextTurn is Delay for a protocol that tells its client the whole wait. It may be called at any time.
-func (c *Client) NextTurn() time.Duration {
-	now := monotonic.Nanos()
-	delay, counter := c.book(now)
-	if counter != nil {
-		counter.Add(max(now+int64(delay)-max(now, c.turnAt), 0))
-	}
-	c.turnAt = now + int64(delay)
-	return delay
-}
-
-// book also returns the counter of the rate that causes the delay, or nil.
-func (c *Client) book(now int64) (longest time.Duration, counter *atomic.Int64) {
-	for i, o := range c.owners {
-		c.useRates(i, o.current(), now)
-		for j := range c.shares[i] {
-			if delay := c.shares[i][j].Delay(now); delay > longest {
-				longest, counter = delay, &o.throttled[j]
-			}
-		}
-	}
-	return longest, counter
-}
-
-func (c *Client) useRates(owner int, l *limits, now int64) {
-	for j, r := range l.rates {
-		c.shares[owner][j].Use(r, now)
-	}
-}
-
-func (c *Client) throttle(delay time.Duration) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.throttled.Store(true)
-	c.conn.SetThrottled(true)
-	if c.timer == nil {
-		c.timer = time.AfterFunc(delay, c.endThrottle)
-	} else {
-		c.timer.Reset(delay)
-	}
-}
-
-func (c *Client) endThrottle() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.throttled.Store(false)
-	if !c.closed {
-		c.conn.SetThrottled(false)
-	}
-}
-
 // Published charges messages with a total size to the rates.
 func (c *Client) Published(messages, bytes int64) {
 	c.ticket = false
 	if c.onReserve.Load() {
 		c.sinceAck.Add(bytes)
 	}
-	now := monotonic.Nanos()
-	for i := range c.shares {
-		for j, amount := range [len(rateNames)]int64{messages, bytes} {
-			c.shares[i][j].Take(amount, now)
-		}
-	}
+	c.chargeRates(messages, bytes)
 }
 
 // Acked renews the client's share of the reserves.
