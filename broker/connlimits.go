@@ -5,13 +5,15 @@ import (
 	"slices"
 	"time"
 
+	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/quota"
 )
 
 // This file connects a connection to package quota. The session's driver applies the rates and the
-// vhost's limit on bytes before a message begins. A limit on a prefix needs the message's route, so
-// such a message waits like one that does not fit on the disk; see diskwait.go.
+// vhost's limit on bytes before a message begins. A limit on a prefix needs the message's route, and so
+// does a full vhost's rule for short queues. Such a message waits like one that does not fit on the
+// disk; see diskwait.go.
 
 // Limits returns the connection's share of its vhost's and its user's limits. Its type is internal to
 // FireMQ.
@@ -52,26 +54,35 @@ func (ch *Channel) streamDeliveries() uint64 {
 	return byType.Stream.Delivered()
 }
 
-// mayStoreIn applies the limits on prefixes, and blocks the connection if it fails. Any goroutine may
-// call it, with no lock held.
-func (c *Conn) mayStoreIn(queues ...*Queue) bool {
+// mayStoreIn applies the limits on bytes to a routed message, and blocks the connection if it fails. See
+// quota.Client.AdmitTo for canWait. Any goroutine may call it, with no lock held.
+func (c *Conn) mayStoreIn(queues []*Queue, size int64, canWait bool) bool {
 	var target *quota.Meter
 	for _, q := range queues {
-		if meter := q.Meter(); meter != nil && meter.Quarters() <= target.Quarters() {
+		if meter := q.Meter(); meter != nil && meter.Backlog() >= target.Backlog() {
 			target = meter
 		}
 	}
-	c.limits.RoutedTo(target)
+	c.limits.RoutedTo(target, size, len(queues))
 	return !slices.ContainsFunc(queues, func(q *Queue) bool {
-		return q.Meter().Full() != nil && !q.isDeleted() && !c.limits.AdmitTo(q.Meter())
+		return q.Meter().Full() != nil && !q.isDeleted() && !c.limits.AdmitTo(q.Meter(), canWait)
 	})
 }
 
+// mayStore is mayStoreIn for messages that wait already.
 func (c *Conn) mayStore(messages []footprint) bool {
-	return !slices.ContainsFunc(messages, func(m footprint) bool { return !c.mayStoreIn(m.queues...) })
+	return !slices.ContainsFunc(messages, func(m footprint) bool { return !c.mayStoreIn(m.queues, m.size, true) })
 }
 
-// holdAtLimit accounts for a large message that waits at a limit on a prefix, and returns its size. Such
+// mayAdd is mayStoreIn for a message that awaitDisk would take over. Such large messages leave half of
+// their memory to those at a prefix, which have no other way than to wait.
+func (c *Conn) mayAdd(p *publish) bool {
+	size := store.RecordSize(p.msg, 0)
+	canWait := size <= flow.LargeMessage || c.b.disk.limitedBytes.Load()+size <= c.b.pager.softLimit.Load()/2
+	return c.mayStoreIn(p.queues, size, canWait)
+}
+
+// holdAtLimit accounts for a large message that waits at a limit, and returns its size. Such
 // messages cannot be paged, so too many of them would raise the memory alarm. Error: ResourceError.
 func (c *Conn) holdAtLimit(p *publish) (int64, *Error) {
 	size, reason := int64(len(p.msg.Bytes())), c.BlockedBy()

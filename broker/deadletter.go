@@ -350,6 +350,10 @@ func (t *turn) deadLetter(d *deadItem, s *policy.Settings) (err error) {
 	}
 	out := route.deadLetterOf(b, m)
 	pub := publish{msg: out, queues: kept, claims: route.claims, dead: true}
+	if err := d.checkLimits(&pub, route.properties.Headers, route.deaths); err != nil {
+		out.Release()
+		return err
+	}
 	if !t.reservePublish(&pub) {
 		if d.Entry.Seq == 0 {
 			d.awaitSpace(pub)

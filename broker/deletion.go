@@ -15,6 +15,7 @@ import (
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/acl"
 	"github.com/firemq/firemq/internal/dedup"
+	"github.com/firemq/firemq/internal/usage"
 	"github.com/firemq/firemq/route"
 )
 
@@ -215,7 +216,7 @@ func (t *topology) suspend(q *Queue) {
 		const recordMemory = 100
 		q.mu.Lock()
 		q.records.Each(func(e *queue.Entry) {
-			u.Bytes += int64(e.Size) + q.overhead.Of(1)
+			u.Bytes += int64(e.Size) + usage.MinOverhead
 			u.Memory += recordMemory
 		})
 		q.mu.Unlock()

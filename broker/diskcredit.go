@@ -5,6 +5,7 @@ import (
 
 	"github.com/firemq/firemq/broker/internal/store"
 	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/internal/flow"
 )
 
 // Every writer of message bytes reserves them in a flow.DiskCredit first. A turn holds the
@@ -148,10 +149,12 @@ func (t *turn) reservePublish(p *publish) bool {
 func (ch *Channel) reserveCommit() (reserved int64, ok bool) {
 	t, credit := ch.conn.begin(), ch.conn.b.disk.credit
 	for i := range ch.tx.pubs {
-		if ch.conn.limits.Active() && !ch.conn.mayStoreIn(ch.tx.pubs[i].queues...) {
+		p := &ch.tx.pubs[i]
+		size := store.RecordSize(p.msg, 0)
+		if ch.conn.limits.Active() && !ch.conn.mayStoreIn(p.queues, size, size <= flow.LargeMessage) {
 			return 0, false
 		}
-		reserved += t.maxCost(&ch.tx.pubs[i])
+		reserved += t.maxCost(p)
 	}
 	if credit.Reserve(reserved, 0) {
 		return reserved, true

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/firemq/firemq/broker/internal/store"
+	"github.com/firemq/firemq/broker/internal/trash"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/quota"
@@ -28,8 +29,9 @@ type meteredQueue struct {
 
 func (l *queueLock) Unlock() {
 	if m := l.metered.Load(); m != nil && !m.q.IsStream() { // a stream's log sets its meter
-		m.meter.SetConsumers(m.q.consumers.Len() > 0, m.q.sm.Unacked() > 0 && !m.q.deleted)
-		m.meter.Set(m.q.stored().Total())
+		stored := m.q.stored()
+		m.meter.SetQueue(m.q.isWorkedOn(), stored[usage.DeadLetters])
+		m.meter.Set(stored.Total())
 	}
 	l.Mutex.Unlock()
 }
@@ -48,6 +50,9 @@ func (q *Queue) setMeter(newMeter func(name string) *quota.Meter) {
 	var metered *meteredQueue
 	if meter != nil {
 		metered = &meteredQueue{q, meter}
+		if q.IsStream() {
+			meter.MarkStream()
+		}
 	}
 	q.mu.metered.Store(metered)
 	if q.IsStream() {
@@ -69,6 +74,11 @@ func (q *Queue) usageName() (usage.Kind, string) {
 
 // The methods from here to usage require q.mu.
 
+// isWorkedOn reports whether a consumer could free space, unless it waits for a publish of its own.
+func (q *Queue) isWorkedOn() bool {
+	return !q.deleted && (q.sm.Unacked() > 0 || q.consumers.Len() > 0 && q.sm.Len() > 0)
+}
+
 // stored returns the bytes that count toward a limit. Those of a deleted queue belong to the trash.
 func (q *Queue) stored() (b usage.Bytes) {
 	switch {
@@ -77,13 +87,14 @@ func (q *Queue) stored() (b usage.Bytes) {
 		b[usage.InStream] = q.stream.Log.LocalBytes()
 	case q.role == roleState:
 		records, bytes := q.records.Size()
-		b[usage.Protocol] = bytes + q.overhead.Of(records)
+		b[usage.Protocol] = bytes + int64(records)*usage.MinOverhead
 	default:
 		retained, retainedBytes := q.sm.Retained()
-		b[usage.Ready] = q.sm.Bytes() + q.overhead.Of(q.sm.Len())
-		b[usage.Unacked] = q.sm.UnackedBytes() + q.overhead.Of(q.sm.Unacked())
-		b[usage.Delayed] = q.sm.DelayedBytes() + q.overhead.Of(q.sm.Delayed())
-		b[usage.DeadLetters] = retainedBytes + q.limboBytes + q.overhead.Of(retained+q.limbo)
+		overhead := q.meanOverhead()
+		b[usage.Ready] = q.sm.Bytes() + overhead.Of(q.sm.Len())
+		b[usage.Unacked] = q.sm.UnackedBytes() + overhead.Of(q.sm.Unacked())
+		b[usage.Delayed] = q.sm.DelayedBytes() + overhead.Of(q.sm.Delayed())
+		b[usage.DeadLetters] = retainedBytes + q.limboBytes + overhead.Of(retained+q.limbo)
 	}
 	if q.role == roleHolder {
 		return usage.Bytes{usage.Held: b.Total()}
@@ -105,11 +116,37 @@ func (q *Queue) countLimbo(e *queue.Entry, n int) {
 // overheadOf returns what a message takes beyond its body of size bytes.
 func overheadOf(m *message.Message, size uint32) int64 { return store.RecordSize(m, 1) - int64(size) }
 
-// noteAdded follows the enqueuing of messages with a total overhead, and its effects.
-func (q *Queue) noteAdded(t *turn, added int, overhead int64) {
-	if !q.overhead.Matches(added, overhead) {
-		q.overhead.Add(added, overhead, q.storedMessages())
+func (q *Queue) meanOverhead() usage.Mean { return q.overhead.Mean(q.storedMessages()) }
+
+// noteOverhead follows the enqueuing of an entry. Most queues have similar messages, which need no account.
+func (q *Queue) noteOverhead(t *turn, seq uint64, bytes int64) {
+	if !usage.Similar(q.typicalOverhead, bytes) {
+		q.noteUnusualOverhead(t, seq, bytes)
 	}
+}
+
+func (q *Queue) noteUnusualOverhead(t *turn, seq uint64, bytes int64) {
+	alone := q.storedMessages()+len(t.fx.Dead) == 1 && q.trash.sweeps == 0 && q.overhead.Empty()
+	if alone {
+		q.overhead.Assume(bytes)
+		q.typicalOverhead, q.unmeasured = bytes, false
+		return
+	}
+	q.typicalOverhead = 0
+	q.overhead.Add(seq, bytes)
+}
+
+// overheadOfEntry returns what a stored entry takes beyond its body.
+func (q *Queue) overheadOfEntry(e *queue.Entry) trash.Overhead {
+	if e.Msg != nil {
+		return trash.Overhead{Bytes: overheadOf(e.Msg, e.Size)}
+	}
+	bytes, assumed := q.overhead.Estimate(e.Seq)
+	return trash.Overhead{Bytes: bytes, Guessed: assumed && q.unmeasured}
+}
+
+// spareReserve follows the effects of an enqueue.
+func (q *Queue) spareReserve(t *turn) {
 	if meter := q.Meter(); meter != nil && t.belowLimits {
 		meter.SetAdmitted(q.stored().Total())
 	}
@@ -126,7 +163,7 @@ func (q *Queue) usage() usage.Object {
 	case !q.b.store.Durable():
 		o.Memory += o.Stored[usage.InStream] + o.Stored[usage.Unacked]
 	case q.role == roleQueue:
-		o.Disk = min(c.JournalBytes()+q.overhead.Of(max(c.Persistent, c.PagedOut)), o.Stored.Total())
+		o.Disk = min(c.JournalBytes()+q.meanOverhead().Of(max(c.Persistent, c.PagedOut)), o.Stored.Total())
 	default:
 		o.Disk = o.Stored.Total()
 	}
@@ -173,8 +210,11 @@ func (q *Queue) measureOverhead() {
 	journal, _ := q.b.store.Stats()
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	if q.typicalOverhead != 0 { // the recovered messages have left
+		return
+	}
 	// The journal's size bounds the error if the first messages are not typical.
-	q.overhead.Add(1, min(samples[len(samples)/2], journal.LiveSize/int64(max(q.persistent, 1))), 1)
+	q.overhead.Assume(min(samples[len(samples)/2], journal.LiveSize/int64(max(q.persistent, 1))))
 	if meter := q.Meter(); meter != nil {
 		meter.SetAdmitted(q.stored().Total())
 	}

@@ -94,6 +94,7 @@ func (u *Usage) start() {
 	u.recovered = true
 	for _, v := range u.b.topo.vhosts {
 		u.applyLimits(v)
+		v.account.limits.Resume()
 	}
 }
 

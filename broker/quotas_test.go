@@ -22,7 +22,7 @@ func (m *lossModel) checkUsage() {
 		q := m.find(name)
 		count := len(m.bodies(func(msg modelMessage) bool { return msg.queue == name }))
 		q.mu.Mutex.Lock() // queueLock.Unlock would correct the meter
-		difference := q.stored().Total() - want[name] - q.overhead.Of(count)
+		difference := q.stored().Total() - want[name] - q.meanOverhead().Of(count)
 		q.mu.Mutex.Unlock()
 		m.require(max(difference, -difference) < int64(usage.States), "the account of %s is off by %d bytes", name, difference)
 	}

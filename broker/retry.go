@@ -7,6 +7,7 @@ import (
 	"github.com/firemq/firemq/broker/queue"
 
 	"github.com/firemq/firemq/broker/internal/store"
+	"github.com/firemq/firemq/internal/quota"
 )
 
 // A message that cannot be read from disk, or forwarded as a dead letter, stays in its queue. A
@@ -105,10 +106,18 @@ func (q *Queue) retainDeadLetter(t *turn, d *queue.Dead, cause error) {
 	if e.Death != 0 {
 		return // the end of the retry sets the timer
 	}
-	if _, full := cause.(targetFullError); full && q.retained() == 1 {
+	if endsByConsuming(cause) && q.retained() == 1 {
 		retry.Hurry()
 	}
 	q.scheduleDeadLetterRetry(t.mono + retry.Delay())
+}
+
+func endsByConsuming(cause error) bool {
+	switch cause.(type) {
+	case targetFullError, *quota.GrowthError:
+		return true
+	}
+	return false
 }
 
 // retained returns the number of dead letters that q holds. q.mu must be held.

@@ -113,7 +113,7 @@ func (q *Queue) purgeLabel(c *Conn) trash.Label {
 
 func (q *Queue) exceedsTrash() bool {
 	const packedBytes = 4 // of a message among others of different sizes
-	needed := trash.Usage{Bytes: q.persistentBytes + q.overhead.Of(q.persistent), Memory: int64(q.persistent) * packedBytes}
+	needed := trash.Usage{Bytes: q.persistentBytes + q.meanOverhead().Of(q.persistent), Memory: int64(q.persistent) * packedBytes}
 	return q.b.trash.limits().Exceeded(needed)
 }
 
@@ -131,7 +131,7 @@ func (q *Queue) keep(t *turn, e *queue.Entry, l *trash.Label) bool {
 		return false
 	}
 	it := trash.Item{Seq: e.Seq, Pos: e.Position(), Size: e.Size, At: uint32(t.now / 1000)}
-	overhead := q.trashedOverhead(e)
+	overhead := q.overheadOfEntry(e)
 	entry := q.trash.bin.Continue(l, it, overhead)
 	if entry == nil {
 		entry = q.addToBin(l, it, overhead)

@@ -2,21 +2,12 @@ package broker
 
 import (
 	"github.com/firemq/firemq/broker/internal/trash"
-	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/usage"
 )
 
 // The trash counts whole records, with the measure of Queue.stored.
 
 var guessedOverhead = trash.Overhead{Bytes: usage.MinOverhead, Guessed: true}
-
-// trashedOverhead requires q.mu.
-func (q *Queue) trashedOverhead(e *queue.Entry) trash.Overhead {
-	if e.Msg != nil {
-		return trash.Overhead{Bytes: overheadOf(e.Msg, e.Size)}
-	}
-	return trash.Overhead{Bytes: q.overhead.Of(1), Guessed: q.unmeasured}
-}
 
 // measure reads a sample of each entry whose records the broker has not seen since its start. No
 // checkpoint has their sizes. between is called after each queue, and ends the work with false.

@@ -24,12 +24,16 @@ type Client struct {
 	ticket bool // the next message is admitted
 	pacing
 
-	advisory  bool        // its protocol asks it to stop, so publishes can be in flight; immutable
-	warned    atomic.Bool // it was asked before it could publish
-	onReserve atomic.Bool // see UsedReserve
-	routed    atomic.Bool // see RoutedTo
-	target    atomic.Pointer[Meter]
+	advisory  bool         // its protocol asks it to stop, so publishes can be in flight; immutable
+	warned    atomic.Bool  // it was asked before it could publish
+	onReserve atomic.Bool  // see UsedReserve
+	probing   atomic.Bool  // only its message's route can tell whether the full vhost accepts that
 	sinceAck  atomic.Int64 // bytes that it has published on a reserve
+	loan      loan
+
+	// The latest message; see RoutedTo.
+	target       atomic.Pointer[Meter]
+	size, copies atomic.Int64
 
 	mu        sync.Mutex            // orders the calls of conn; taken before Owner.mu
 	blockedBy atomic.Pointer[Space] // changes under mu
@@ -42,11 +46,12 @@ func (c *Client) Open(conn Connection, vhost, user *Owner, advisory bool) {
 }
 
 // Warn blocks a new connection if its vhost is full. An advisory protocol then publishes nothing, so
-// its other requests do not wait behind a publish.
+// its other requests do not wait behind a publish. The client soon resumes if the reserve has room,
+// because a worker may have to publish before it consumes.
 func (c *Client) Warn() {
 	if s := c.FullVHost(); s != nil {
 		c.warned.Store(true)
-		c.Block(s)
+		c.block(waiter{space: s, kind: forNotice})
 	}
 }
 
@@ -68,6 +73,9 @@ func (c *Client) Close() {
 	if c.BlockedBy() != nil {
 		c.owners[0].removeWaiter(c)
 	}
+	if c.shares != nil {
+		c.withLoans(func(ls *loans) { ls.abandon(&c.loan, c.target.Load(), c.routedSize()) })
+	}
 }
 
 // Refresh reports whether any limit applies. It must precede each turn of the connection.
@@ -88,7 +96,7 @@ func (c *Client) Admit() bool {
 	if c.ticket {
 		return true
 	}
-	if c.throttled.Load() || !c.enter(c.FullVHost()) {
+	if c.throttled.Load() || !c.enterVHost() {
 		return false
 	}
 	c.ticket = c.takeTurn()
@@ -98,25 +106,51 @@ func (c *Client) Admit() bool {
 // Admitted reports whether Admit has accepted a message that is not published yet.
 func (c *Client) Admitted() bool { return c.ticket }
 
-// AdmitTo applies the limits on prefixes to a routed message, which must wait if it fails. Any
-// goroutine may call it.
-func (c *Client) AdmitTo(m *Meter) bool {
-	for s := m.first(); s != nil && s.prefix != ""; s = s.parent {
-		if !c.enter(s) {
+// enterVHost judges the next message by the route of the previous one.
+func (c *Client) enterVHost() bool {
+	s := c.FullVHost()
+	admitted := c.enter(s, c.target.Load(), false)
+	if admitted && (s != nil || c.probing.Load()) {
+		c.probing.Store(s != nil && !c.hasCredit(s, false))
+	}
+	return admitted
+}
+
+// RoutedTo notes a message's size, its number of destinations, and the one with the largest
+// Meter.Backlog. Any goroutine may call it.
+func (c *Client) RoutedTo(target *Meter, size int64, copies int) {
+	if c.target.Load() != target {
+		c.target.Store(target)
+	}
+	if c.size.Load() != size || c.copies.Load() != int64(copies) {
+		c.size.Store(size)
+		c.copies.Store(int64(copies))
+	}
+}
+
+func (c *Client) routedSize() int64 { return c.size.Load() * c.copies.Load() }
+
+// AdmitTo applies the limits to a routed message, which must wait if it fails. A message that cannot
+// wait in memory passes the limit of the whole vhost, which has let it begin. Any goroutine may call it.
+func (c *Client) AdmitTo(m *Meter, canWait bool) bool {
+	for s := m.first(); s != nil; s = s.parent {
+		decided := s.prefix == "" && !(canWait && c.probing.Load())
+		if !decided && !c.enter(s, m, true) {
 			return false
 		}
 	}
 	return true
 }
 
-// enter blocks the client unless it may add to a space.
-func (c *Client) enter(s *Space) bool {
+// enter blocks the client unless it may add to a destination in a space.
+func (c *Client) enter(s *Space, target *Meter, routed bool) bool {
 	if !s.Full() {
 		return true
 	}
-	admitted := c.mayUseReserve(s)
+	admitted := c.mayUseReserve(s, target, routed)
 	if !admitted {
-		admitted = c.Block(s) && c.mayFinishInFlight(s)
+		w := waiter{space: s, target: target, size: c.routedSize(), routed: routed}
+		admitted = c.block(w) && c.mayFinishInFlight(s)
 	}
 	if admitted {
 		c.onReserve.Store(true)
@@ -124,37 +158,58 @@ func (c *Client) enter(s *Space) bool {
 	return admitted
 }
 
-// mayUseReserve keeps the second half of the reserve for clients that acknowledge, because a consumer
-// that only publishes would take all of it.
-func (c *Client) mayUseReserve(s *Space) bool {
-	const sharesPerAck = 32
+func (c *Client) mayUseReserve(s *Space, target *Meter, routed bool) bool {
+	if target != nil && target.space.retired.Load() { // it no longer has the object's size
+		target = nil
+	}
+	quarters := int64(anyoneQuarters)
+	if target == nil && c.sinceAck.Load() < Reserve(s.limit.Load())/loanShare {
+		quarters = sharedQuarters // the message can begin, and its route then decides
+	}
+	return s.isShort(target) && s.hasReserve(quarters) || c.hasCredit(s, routed)
+}
+
+// hasCredit reports whether the client may add to any destination in a full space.
+func (c *Client) hasCredit(s *Space, routed bool) bool {
+	covered := false
+	if c.loan.open.Load() {
+		var charged int64
+		if routed {
+			charged = c.routedSize()
+		}
+		c.withLoans(func(*loans) { covered = c.loan.covers(s, charged) })
+	}
+	return covered || c.consumes(s)
+}
+
+// consumes keeps the end of the reserve for clients that acknowledge, because a consumer that only
+// publishes would take all of it.
+func (c *Client) consumes(s *Space) bool {
 	if !s.hasReserve(allQuarters) {
 		return false
 	}
 	received, unacked := c.conn.Deliveries()
-	switch {
-	case unacked && c.sinceAck.Load() < Reserve(s.limit.Load())/sharesPerAck:
+	if unacked && c.sinceAck.Load() < Reserve(s.limit.Load())/loanShare {
 		return true
-	case received:
-		return s.hasReserve(workerQuarters)
-	case s.working.Load() == 0:
-		return false
 	}
-	// It may publish the results of a consumer that has another connection. Its destination shows whether
-	// that would free any space.
-	if target := c.target.Load(); c.routed.Load() && (target == nil || !target.space.retired.Load()) {
-		return s.hasReserve(target.Quarters())
-	}
-	return s.hasReserve(unprovenQuarters)
+	return received && s.hasReserve(growthQuarters)
 }
 
-// RoutedTo notes the latest message's destination with the lowest Meter.Quarters. Any
-// goroutine may call it.
-func (c *Client) RoutedTo(m *Meter) {
-	if c.target.Load() != m || !c.routed.Load() {
-		c.target.Store(m)
-		c.routed.Store(true)
+func (c *Client) withLoans(f func(*loans)) {
+	o := c.owners[0]
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	f(&o.loans)
+}
+
+func (c *Client) mayResume(w waiter) bool {
+	switch {
+	case !w.space.Full():
+		return true
+	case w.kind == forNotice:
+		return c.hasCredit(w.space, false)
 	}
+	return w.kind == forReserve && c.mayUseReserve(w.space, w.target, w.routed)
 }
 
 // mayFinishInFlight admits what a client has sent before it was asked to stop, so that its acks do not
@@ -164,20 +219,22 @@ func (c *Client) mayFinishInFlight(s *Space) bool {
 		return false
 	}
 	if _, unacked := c.conn.Deliveries(); unacked {
-		return s.hasReserve(inFlightQuarters)
+		return s.hasReserve(sharedQuarters)
 	}
-	return s.hasReserve(unprovenQuarters)
+	return s.hasReserve(anyoneQuarters)
 }
 
-// Block marks the client as waiting until it may add to s. It fails if the client is closed. Any
-// goroutine may call it.
-func (c *Client) Block(s *Space) bool {
+// Block marks a client that cannot use the reserve as waiting until s is not full. It fails if the
+// client is closed. Any goroutine may call it.
+func (c *Client) Block(s *Space) bool { return c.block(waiter{space: s, kind: forLimit}) }
+
+func (c *Client) block(w waiter) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.closed && c.BlockedBy() == nil {
-		c.blockedBy.Store(s)
+		c.blockedBy.Store(w.space)
 		c.conn.SetBlocked(true)
-		s.owner.addWaiter(c, s)
+		w.space.owner.addWaiter(c, w)
 	}
 	return !c.closed
 }
@@ -198,6 +255,9 @@ func (c *Client) Published(messages, bytes int64) {
 	c.ticket = false
 	if c.onReserve.Load() {
 		c.sinceAck.Add(bytes)
+	}
+	if c.loan.open.Load() {
+		c.withLoans(func(ls *loans) { ls.charge(&c.loan, bytes*max(c.copies.Load(), 1)) })
 	}
 	c.chargeRates(messages, bytes)
 }

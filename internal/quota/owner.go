@@ -36,8 +36,10 @@ type Owner struct {
 	wantsReview atomic.Bool                  // clients wait, and no review is scheduled; changes under mu
 
 	mu        sync.Mutex // a leaf
-	waiting   map[*Client]*Space
-	scheduled bool
+	waiting   map[*Client]*waiter
+	loans     loans
+	scheduled bool // a review
+	ticking   bool
 }
 
 // limits is immutable.
@@ -173,13 +175,13 @@ func (o *Owner) Status() (list []Status) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	blocked := map[*Space]int{}
-	for _, s := range o.waiting {
-		blocked[s]++
+	for _, w := range o.waiting {
+		blocked[w.space]++
 	}
 	for _, s := range l.spaces {
 		list = append(list, Status{
 			Name: s.Name(), Max: s.limit.Load(), Used: s.used.Load(), Reached: s.Full(),
-			Blocked: blocked[s], LowReserve: !s.hasReserve(workerQuarters),
+			Blocked: blocked[s], LowReserve: !s.hasReserve(growthQuarters),
 		})
 	}
 	return list

@@ -71,7 +71,10 @@ func (v *testVHost) publish(c *testConn, name string) bool {
 		return false
 	}
 	c.Published(1, messageSize)
-	c.RoutedTo(v.meters[name])
+	c.RoutedTo(v.meters[name], messageSize, 1)
+	if !c.AdmitTo(v.meters[name], true) {
+		return false
+	}
 	v.grow(name, messageSize)
 	return true
 }
@@ -119,7 +122,7 @@ func TestBlockedClientResumes(t *testing.T) {
 	} {
 		v := newVHost(t, map[string]int{MaxBytes: 1000}, map[string]int64{"q": 1000})
 		c := v.connect(false)
-		if c.Admit() || !c.blocked.Load() {
+		if v.publish(c, "q") || !c.blocked.Load() {
 			t.Fatal("a full vhost admits a publisher")
 		}
 		must.Eventually(t, "the first review", v.wantsReview.Load)
@@ -151,19 +154,6 @@ func TestWorkerOutlastsAConsumerThatOnlyPublishes(t *testing.T) {
 			t.Errorf("%+v", s)
 		}
 		v.configure(map[string]int{MaxBytes: limit + 1}) // renews the reserve
-	}
-}
-
-func TestDestinationTellsAWorkerFromAFlood(t *testing.T) {
-	v := newVHost(t, map[string]int{MaxBytes: 10 << 20}, map[string]int64{"in": 20 << 20, "out": 0, "unread": 0, "stream": 0})
-	v.meters["in"].SetConsumers(true, true)
-	v.meters["out"].SetConsumers(true, false)
-	v.meters["unread"].SetConsumers(false, false)
-	for queue, continues := range map[string]bool{"in": false, "out": true, "unread": true, "stream": false} {
-		c := v.connect(false)
-		if !v.publish(c, queue) || v.publish(c, queue) != continues {
-			t.Errorf("wrong result for a publisher to %s", queue)
-		}
 	}
 }
 

@@ -11,17 +11,17 @@ const (
 	// The reserve is this fraction of the limit, and at least minReserve.
 	reserveShare = 5
 	minReserve   = 2 << 20
-	// A queue is short while it has at most this fraction of the limit.
+	// A short queue has at most this fraction of the limit.
 	shortShare = 20
 )
 
-// A client may publish until all clients together have used its number of quarters of the reserve.
-// Clients that are less likely to free space stop first.
+// Each kind of writer stops when all writers together have used its number of quarters of the reserve.
+// Those that are less likely to free space stop first.
 const (
-	unprovenQuarters = 1
-	workerQuarters   = 2
-	inFlightQuarters = 3
-	allQuarters      = 4
+	anyoneQuarters = 1 // publishers to short queues, and see Client.mayFinishInFlight
+	growthQuarters = 2 // consumers that do not acknowledge, and the broker's own routing
+	sharedQuarters = 3 // loans
+	allQuarters    = 4 // consumers that acknowledge
 )
 
 // Reserve returns the bytes by which consumers that also publish can exceed a limit. Their acks, which
@@ -43,8 +43,11 @@ type Space struct {
 
 	retired atomic.Bool // other spaces have replaced it
 
-	working  atomic.Int64 // its objects that have unacknowledged messages
-	loggedAt int64        // monotonic.Nanos; guarded by owner.mu
+	working atomic.Int64 // its queues that consumers are working on
+
+	// These are guarded by owner.mu.
+	loggedAt int64 // monotonic.Nanos
+	progress progress
 }
 
 // Name returns the name of the limit.
@@ -64,9 +67,21 @@ func (s *Space) Reason() string {
 // Full reports whether publishers must wait. s may be nil.
 func (s *Space) Full() bool { return s != nil && s.full.Load() }
 
-func (s *Space) hasReserve(quarters int32) bool {
-	return s.drawn.Load() < Reserve(s.limit.Load())/allQuarters*int64(quarters)
+// room returns the unused bytes in the first quarters of the reserve. It can be negative.
+func (s *Space) room(quarters int64) int64 {
+	return Reserve(s.limit.Load())/allQuarters*quarters - s.drawn.Load()
 }
+
+func (s *Space) hasReserve(quarters int64) bool { return s.room(quarters) > 0 }
+
+// isShort reports whether a destination is not a backlog. Workers announce themselves and reply
+// through such queues. An empty space needs no worker.
+func (s *Space) isShort(m *Meter) bool {
+	return s.used.Load() > 0 && m.Backlog() <= s.limit.Load()/shortShare
+}
+
+// AllowsGrowth reports whether the broker's own routing may add to the space. s may be nil.
+func (s *Space) AllowsGrowth() bool { return !s.Full() || s.hasReserve(growthQuarters) }
 
 // add requires owner.mu, like setLimit and setFull.
 func (s *Space) add(change, drawn int64) {
@@ -91,60 +106,20 @@ func (s *Space) setFull(full bool) {
 	if full != s.Full() {
 		s.drawn.Store(0)
 		s.full.Store(full)
+		s.progress = progress{}
+		s.owner.loans.forgive(s)
 	}
 }
 
-// Meter adds the size of one object to the spaces that cover it. Calls that set the size must not
-// overlap. A nil Meter stands for an object without a limit, and only the queries accept it.
-type Meter struct {
-	space *Space // has the longest prefix
-	bytes int64
-
-	working  bool
-	ifShort  int32        // quarters while it is short; 0 for a stream
-	quarters atomic.Int32 // see Quarters
-}
-
-// SetConsumers records whether a queue has consumers and unacknowledged messages. Set must follow.
-func (m *Meter) SetConsumers(consumed, working bool) {
-	m.ifShort = unprovenQuarters
-	if consumed {
-		m.ifShort = workerQuarters
-	}
-	if working == m.working {
-		return
-	}
-	m.working = working
-	change := int64(-1)
-	if working {
-		change = 1
-	}
-	for s := m.space; s != nil; s = s.parent {
-		s.working.Add(change)
-	}
-}
-
-// Set records the object's size. Growth in a full space draws on the reserve. Set must also follow a
-// delivery, which can entitle a waiting client to the reserve.
-func (m *Meter) Set(bytes int64) { m.add(bytes-m.bytes, bytes-m.bytes) }
-
-// SetAdmitted is Set for messages that were admitted below the limit, and thus spare the reserve.
-func (m *Meter) SetAdmitted(bytes int64) { m.add(bytes-m.bytes, min(bytes-m.bytes, 0)) }
-
-// Draw counts bytes against the reserve that SetAdmitted has spared. Any goroutine may call it.
-func (m *Meter) Draw(bytes int64) { m.space.update(0, bytes) }
-
-func (m *Meter) add(change, drawn int64) {
-	m.bytes += change
-	var quarters int32
-	if m.bytes <= m.space.limit.Load()/shortShare {
-		quarters = m.ifShort
-	}
-	if quarters != m.quarters.Load() {
-		m.quarters.Store(quarters)
-	}
-	if change != 0 || m.space.owner.wantsReview.Load() {
-		m.space.update(change, drawn)
+// Resume follows the recovery of the owner's objects. The excess over a limit then counts against its
+// reserve, because each restart would otherwise allow a further one. It counts at most half, since a
+// lowered limit can also be the cause, and workers must be able to start.
+func (o *Owner) Resume() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, s := range o.current().spaces {
+		limit := s.limit.Load()
+		s.drawn.Store(min(max(s.used.Load()-limit, 0), Reserve(limit)/2))
 	}
 }
 
@@ -152,46 +127,15 @@ func (s *Space) update(change, drawn int64) {
 	o := s.owner
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	var full *Space
 	for ; s != nil; s = s.parent {
 		s.add(change, drawn)
+		if s.Full() {
+			full = s
+		}
+	}
+	if full != nil {
+		o.loans.note(drawn, Reserve(full.limit.Load())/loanShare)
 	}
 	o.scheduleReview()
-}
-
-// Quarters returns how much of the reserve a publisher that does not consume may use for the object. A
-// worker's results go to a short queue, whereas a flood goes to the backlog.
-func (m *Meter) Quarters() int32 {
-	if m == nil {
-		return workerQuarters
-	}
-	return m.quarters.Load()
-}
-
-// Full returns a full space that covers the object, or nil.
-func (m *Meter) Full() *Space { return m.FullWithout(nil) }
-
-// FullWithout is Full for the spaces that do not also cover source. Only those grow by a move.
-func (m *Meter) FullWithout(source *Meter) *Space {
-	for s := m.first(); s != nil; s = s.parent {
-		if s.Full() && !source.within(s) {
-			return s
-		}
-	}
-	return nil
-}
-
-func (m *Meter) within(space *Space) bool {
-	for s := m.first(); s != nil; s = s.parent {
-		if s == space {
-			return true
-		}
-	}
-	return false
-}
-
-func (m *Meter) first() *Space {
-	if m == nil {
-		return nil
-	}
-	return m.space
 }

@@ -1,7 +1,7 @@
 package quota
 
 import (
-	"maps"
+	"cmp"
 	"time"
 
 	"github.com/firemq/firemq/internal/monotonic"
@@ -15,13 +15,62 @@ const (
 	logInterval = time.Minute
 )
 
-func (o *Owner) addWaiter(c *Client, s *Space) {
-	now := monotonic.Nanos()
+// waiter is the request for which a client is blocked. Owner.mu guards ticks.
+type waiter struct {
+	space  *Space
+	target *Meter // the destination that decides; see Client.RoutedTo
+	size   int64  // of the message in all its destinations
+	routed bool   // the message has arrived
+	kind   waitKind
+	ticks  int // for which it has waited
+}
+
+type waitKind uint8
+
+const (
+	forReserve waitKind = iota
+	// forNotice is that of Client.Warn. It lasts firstStall ticks, during which the client can subscribe.
+	forNotice
+	// forLimit is that of Client.Block. The reserve does not end it.
+	forLimit
+)
+
+// mayBorrow requires Owner.mu, like the next two methods.
+func (w *waiter) mayBorrow(l *loan) bool {
+	s := w.space
+	if w.kind != forReserve || l.open.Load() || s.working.Load() == 0 && !s.isShort(w.target) {
+		return false
+	}
+	return w.owed(l) <= l.ceiling(s)
+}
+
+// owed returns the client's debt with the waiting message.
+func (w *waiter) owed(l *loan) int64 {
+	debt := l.debt + max(w.size, 1)
+	if w.target != nil {
+		debt += w.target.abandoned.inheritedBy(w.size)
+	}
+	return debt
+}
+
+// isDue reports whether the stall is long enough for a loan. A large debt needs a long one, so that the
+// pauses of slow workers leave little to floods.
+func (w *waiter) isDue(l *loan) bool {
+	if !w.mayBorrow(l) {
+		return false
+	}
+	forFailures := min(firstStall<<min(l.failures, 16), longestStall)
+	forDebt := int(longestStall * w.owed(l) / l.ceiling(w.space))
+	return min(w.ticks, w.space.progress.stalled) >= max(forFailures, forDebt)
+}
+
+func (o *Owner) addWaiter(c *Client, w waiter) {
+	now, s := monotonic.Nanos(), w.space
 	o.mu.Lock()
 	if o.waiting == nil {
-		o.waiting = map[*Client]*Space{}
+		o.waiting = map[*Client]*waiter{}
 	}
-	o.waiting[c] = s
+	o.waiting[c] = &w
 	o.scheduleReview() // the space may have changed since the client's check
 	warn := s.loggedAt == 0 || now-s.loggedAt > int64(logInterval)
 	if warn {
@@ -57,11 +106,65 @@ func (o *Owner) review() {
 	o.mu.Lock()
 	o.scheduled = false
 	o.wantsReview.Store(true)
-	waiting := maps.Clone(o.waiting)
+	waiting := make(map[*Client]waiter, len(o.waiting))
+	for c, w := range o.waiting {
+		waiting[c] = *w
+	}
+	o.scheduleTick()
 	o.mu.Unlock()
-	for c, s := range waiting {
-		if !s.Full() || c.mayUseReserve(s) {
-			c.unblock(s)
+	for c, w := range waiting {
+		if c.mayResume(w) {
+			c.unblock(w.space)
 		}
 	}
+}
+
+// scheduleTick requires o.mu. Ticks run only while they can end a wait, and a review restarts them.
+func (o *Owner) scheduleTick() {
+	if o.ticking {
+		return
+	}
+	for c, w := range o.waiting {
+		if w.kind == forNotice || w.mayBorrow(&c.loan) {
+			o.ticking = true
+			time.AfterFunc(tickLength, o.tick)
+			return
+		}
+	}
+}
+
+// tick grants a loan in each space that has stalled for long enough.
+func (o *Owner) tick() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.ticking = false
+	o.loans.expected = 0 // some messages reach no queue
+	stalled, next := map[*Space]bool{}, map[*Space]*Client{}
+	for c, w := range o.waiting {
+		s := w.space
+		if _, ticked := stalled[s]; !ticked {
+			stalled[s] = s.progress.tick(s.used.Load())
+		}
+		w.ticks++
+		if w.kind == forNotice && w.ticks >= firstStall {
+			w.kind = forReserve
+			o.scheduleReview()
+			continue
+		}
+		if stalled[s] && w.isDue(&c.loan) && (next[s] == nil || o.borrowsBefore(c, next[s])) {
+			next[s] = c
+		}
+	}
+	for s, c := range next {
+		o.loans.grant(&c.loan, o.waiting[c])
+		s.progress.measured = false
+		o.scheduleReview()
+	}
+	o.scheduleTick()
+}
+
+// borrowsBefore prefers small messages, because a worker's results are smaller than its jobs.
+func (o *Owner) borrowsBefore(a, b *Client) bool {
+	x, y := o.waiting[a], o.waiting[b]
+	return cmp.Or(cmp.Compare(a.loan.failures, b.loan.failures), cmp.Compare(x.size, y.size), cmp.Compare(y.ticks, x.ticks)) < 0
 }

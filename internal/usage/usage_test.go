@@ -39,16 +39,3 @@ func TestFanoutIsOnDiskOnce(t *testing.T) {
 		t.Errorf("%+v", r)
 	}
 }
-
-func TestOverheadIsTheAverage(t *testing.T) {
-	var o Overhead
-	o.Add(3, 300, 3)
-	o.Add(1, 5000, 4)
-	if got := o.Of(4); got != 5300 {
-		t.Errorf("four messages have %d bytes", got)
-	}
-	o.Add(1, 200, 1)
-	if !o.Matches(2, 400) {
-		t.Errorf("the messages of an emptied queue still count: %v", o)
-	}
-}

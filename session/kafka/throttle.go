@@ -143,9 +143,6 @@ func (s *Session) blockAt(full *quota.Space) bool {
 func (s *Session) limitBatch(stream *broker.Queue, records []byte) (e *wire.Error) {
 	t := s.throttle
 	full := stream.Meter().Full()
-	if full != nil { // a stream does not drain, so the reserve must not unblock the connection
-		s.conn.Limits().RoutedTo(stream.Meter())
-	}
 	switch {
 	case s.producer.request.Acks == 0:
 		t.awaitsSpace = t.awaitsSpace || full != nil

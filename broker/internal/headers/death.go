@@ -141,3 +141,12 @@ func Cycle(deaths []table.Value, to string) bool {
 	}
 	return false
 }
+
+// DeathQueues returns the queues of the first own x-death entries, latest first; see OwnDeaths.
+func DeathQueues(headers table.Table, own int) (queues []string) {
+	header, _ := headers.Get("x-death")
+	for _, e := range header.List[:min(own, len(header.List))] {
+		queues = append(queues, deathKeyOf(e.Table).queue)
+	}
+	return queues
+}

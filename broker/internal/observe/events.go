@@ -59,10 +59,11 @@ func (s *Events) Raise(key string, now int64, headers table.Table) {
 	}
 }
 
-// Admit decides whether to enqueue a routed event. During an alarm, only events about alarms pass.
-// With an admitted event it returns the number of drops since the previous one.
-func (s *Events) Admit(e *Event, alarm bool) (admitted bool, dropped uint64) {
-	if alarm && !strings.HasPrefix(e.Key, "alarm.") {
+// Admit decides whether to enqueue a routed event. During an alarm, only events about alarms pass,
+// and none does if a destination is full. With an admitted event it returns the number of drops since
+// the previous one.
+func (s *Events) Admit(e *Event, alarm, full bool) (admitted bool, dropped uint64) {
+	if full || alarm && !strings.HasPrefix(e.Key, "alarm.") {
 		s.dropped.Add(1)
 		return false, 0
 	}

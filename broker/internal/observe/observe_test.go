@@ -160,8 +160,8 @@ func TestEventsAreOrderedAndBounded(t *testing.T) {
 				t.Fatalf("event %d has the key %s", i, e.Key)
 			}
 		}
-		other, _ := s.Admit(&Event{Key: "queue.created"}, true)
-		alarm, dropped := s.Admit(&Event{Key: "alarm.set"}, true)
+		other, _ := s.Admit(&Event{Key: "queue.created"}, true, false)
+		alarm, dropped := s.Admit(&Event{Key: "alarm.set"}, true, false)
 		if other || !alarm || dropped != 4 {
 			t.Errorf("admitted %t and %t after %d drops, want false, true and 4", other, alarm, dropped)
 		}

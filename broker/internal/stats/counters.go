@@ -176,7 +176,7 @@ type Counters struct {
 	Consumers  atomic.Int64
 	// AckTimeouts counts the deliveries that exceeded their consumer timeout.
 	AckTimeouts atomic.Uint64
-	// Traced counts firehose copies, and TraceDropped the copies skipped during an alarm.
+	// Traced counts firehose copies, and TraceDropped the copies skipped during an alarm or at a limit.
 	Traced, TraceDropped atomic.Uint64
 	// StreamErrors counts the errors sent to stream protocol clients, by response code.
 	StreamErrors [32]atomic.Uint64

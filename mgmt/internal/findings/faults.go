@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/quota"
 )
 
 // reportQueueFaults reports messages that a queue cannot read or forward, or has lost.
@@ -38,6 +39,9 @@ func reportQueueFaults(f broker.Faults, v *broker.QueueView, found reporter) {
 		if f.DeadLetterError == broker.ErrNoSpace {
 			action = addSpace
 			fixes = []any{showUsage}
+		} else if limit, limited := f.DeadLetterError.(*quota.GrowthError); limited {
+			action = adviseOnGrowth(limit)
+			fixes = []any{usageOf(v.VHost)}
 		} else if _, oversized := f.DeadLetterError.(broker.OversizedError); oversized {
 			// Other queues may share the dead-letter queue.
 			fixes = []any{replayFrom.with(v.Name).in(v.VHost).needs("DEAD_LETTER_QUEUE"), policiesPage}
@@ -50,4 +54,13 @@ func reportQueueFaults(f broker.Faults, v *broker.QueueView, found reporter) {
 			fmt.Sprintf("It retains %s for a retry. The last attempt failed: %v.", count(v.DeadLetters, "message", "messages"), f.DeadLetterError),
 			action, fixes...)
 	}
+}
+
+// adviseOnGrowth has a placeholder for the command that shows the vhost's usage.
+func adviseOnGrowth(cause *quota.GrowthError) string {
+	const action = `Consume or remove messages, or raise the limit. "%s" lists the largest queues.`
+	if cause.Copies > 1 && cause.Loop != "" {
+		return "First break the loop, for example with a retry queue for each consumer's queue that returns messages only to that queue. " + action
+	}
+	return action
 }

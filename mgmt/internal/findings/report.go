@@ -548,6 +548,6 @@ func reportHeld(h broker.Held, found reporter) {
 	if h.BlockedBy != nil {
 		found("delayed-messages-blocked", "The exchange cannot route delayed messages that are due.",
 			fmt.Sprintf("It keeps %s for a retry. The last attempt failed: %v.", count(h.Blocked, "message", "messages"), h.BlockedBy),
-			"Consume from the full queue, or free disk space.")
+			"Consume from the full queue or vhost, or free disk space.")
 	}
 }

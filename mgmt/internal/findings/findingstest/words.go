@@ -173,7 +173,7 @@ var findings = map[string]words{
 	"messages-corrupt": {api.Critical, "queue", `The queue lost messages to disk corruption\.`, `1 message failed the checksum .+`,
 		"Check the disk. Stop the broker and run \"firemq doctor --data DIR\" to verify the remaining data."},
 	"delayed-messages-blocked": {api.Warning, "exchange", `The exchange cannot route delayed messages .+`, `It keeps 1 message .+'q' is full\.`,
-		"Consume from the full queue, or free disk space."},
+		"Consume from the full queue or vhost, or free disk space."},
 	"dead-letters-retained": {api.Warning, "queue", `The queue cannot forward its dead letters\.`, `It retains 1 message .+'missing'.+`,
 		"Bind a queue to the dead-letter exchange, or consume from the full target queue."},
 	"queue-full": {api.Warning, "queue", `The queue is full and rejects new messages\.`,
