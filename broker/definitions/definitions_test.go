@@ -151,7 +151,7 @@ func TestNewerFormatIsRefused(t *testing.T) {
 	for content, want := range map[string]string{
 		`{"format": 3}`:  "belongs to a cluster node",
 		`{"format": 6}`:  "belongs to a cluster node",
-		`{"format": 16}`: "has format 16 and this version reads up to 15",
+		`{"format": 18}`: "has format 18 and this version reads up to 17",
 		`{}`:             "has no format version",
 		`x`:              "has no format version",
 	} {

@@ -10,7 +10,7 @@ const (
 	// Current is the format that a standalone broker writes, until it uses a feature of a later one.
 	Current = 10
 	// Newest is the last format of a directory that this release reads.
-	Newest = WorkQueues
+	Newest = ConsumerLimit
 )
 
 // The features of each format.
@@ -59,6 +59,8 @@ const (
 	// EarlyDelivery has the policy key deliver-early. Earlier releases skip it, so only a cluster waits for
 	// it, and no directory has this number.
 	EarlyDelivery = 16
+
+	ConsumerLimit = 17 // the vhost limit max-consumers
 )
 
 // These numbers mark the directory of a cluster node instead, whatever the format of its data.
@@ -68,7 +70,10 @@ const (
 )
 
 // byClusterVersion has the newest format that each cluster version allows.
-var byClusterVersion = [...]int{1: 2, 2: 4, 3: 5, 4: 7, 5: 8, 6: 9, 7: 10, 8: 11, 9: 12, 10: 13, 11: 14, 12: 15, 13: EarlyDelivery}
+var byClusterVersion = [...]int{
+	1: 2, 2: 4, 3: 5, 4: 7, 5: 8, 6: 9, 7: 10, 8: 11, 9: 12, 10: 13, 11: 14, 12: 15,
+	13: EarlyDelivery, 14: ConsumerLimit,
+}
 
 // MaxClusterVersion is the newest cluster version that this release supports.
 const MaxClusterVersion = len(byClusterVersion) - 1
