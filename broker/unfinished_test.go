@@ -22,24 +22,25 @@ func TestUnfinishedIsBounded(t *testing.T) {
 	a, c, d := connect(t, b), connect(t, b), connect(t, b)
 	c.ok(c.Hold(3_000_000)) // alone
 	a.ok(a.Hold(unfinishedFree))
-	a.refused(a.Hold(1), ResourceError, text)
 	c.refused(c.Hold(1), ResourceError, text)
 	c.ok(c.Hold(-3_000_000))
 	a.ok(a.Hold(900_000))
-	c.refused(c.Hold(70_000), ResourceError, text)
 	if n := b.budget.Held(); n != 900_000+unfinishedFree {
 		t.Fatalf("%d bytes are held", n)
 	}
 	// Open transactions count until they end.
 	c.ok(c.ch.TxSelect())
 	c.publish("", "nowhere", strings.Repeat("x", 30_000))
-	c.refused(c.tryPublish("", "nowhere", strings.Repeat("x", 60_000), false), ResourceError, text)
+	c.refused(c.tryPublish("", "nowhere", strings.Repeat("x", 990_000), false), ResourceError, text)
 	c.ok(c.ch.TxRollback())
 	c.publish("", "nowhere", strings.Repeat("x", 30_000))
 	c.ok(c.ch.TxCommit())
 	if n := b.budget.Held(); n != 900_000+unfinishedFree {
 		t.Fatalf("%d bytes are held after the transactions", n)
 	}
+	d.ok(d.Hold(70_000))
+	d.refused(a.peer.closedBy, ResourceError, text) // the largest holder
+	d.ok(d.Hold(-70_000))
 	d.publish("", "nowhere", "x")
 	a.Close()
 	if n := b.budget.Held(); n != 0 {

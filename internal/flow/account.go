@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/firemq/firemq/internal/sharepool"
 )
 
 const (
@@ -21,6 +23,7 @@ const (
 // Client is the connection behind an Account. Pause and Resume may run on any goroutine and with
 // the budget locked, so they must not call back.
 type Client interface {
+	sharepool.Holder
 	Pause(Reason)
 	Resume(Reason)
 	SmallReads(on bool)
@@ -49,9 +52,10 @@ type Account struct {
 	use              alarmUse
 	share            commitShare
 
-	held, unannounced int64
-	announced         int64        // guarded by b.mu
-	admitted          atomic.Int64 // changes under b.mu
+	held        int64
+	unannounced sharepool.Share
+	announced   int64        // guarded by b.mu
+	admitted    atomic.Int64 // changes under b.mu
 }
 
 // alarmUse is what an account has published during one alarm.
@@ -63,6 +67,7 @@ type alarmUse struct {
 
 // Open initialises an account.
 func (a *Account) Open(b *Budget, c Client, eager bool) {
+	a.unannounced.Holder = c
 	if a.b, a.client, a.eager = b, c, eager; b.Alarm() != 0 {
 		a.born = b.epoch.Load()
 	}
@@ -72,6 +77,7 @@ func (a *Account) Open(b *Budget, c Client, eager bool) {
 func (a *Account) Close() {
 	a.closed.Store(true)
 	a.Hold(-a.held, 0)
+	a.b.unannounced.Remove(&a.unannounced)
 	a.Announce(-a.announced)
 	if a.bulk {
 		a.b.bulk.Add(-1)
@@ -82,6 +88,12 @@ func (a *Account) Close() {
 		a.b.gate = without(a.b.gate, a)
 	}
 }
+
+// Evict implements sharepool.Holder.
+func (a *Account) Evict(cause error) { a.client.Evict(cause) }
+
+// MemoryLimit is that of the budget.
+func (a *Account) MemoryLimit() int64 { return a.b.MemoryLimit() }
 
 // Closed reports whether Close was called. Any goroutine.
 func (a *Account) Closed() bool { return a.closed.Load() }

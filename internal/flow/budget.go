@@ -28,6 +28,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/firemq/firemq/internal/sharepool"
 )
 
 // Reason is a set of causes for which a connection waits. The values match broker.Reason.
@@ -67,7 +69,8 @@ type Budget struct {
 	compression                    atomic.Int64 // see ReserveCompression
 
 	// held is all incomplete input. unannounced is the part that no admitted message covers.
-	held, unannounced, inputCap atomic.Int64
+	held, inputCap atomic.Int64
+	unannounced    sharepool.Pool
 
 	mu        sync.Mutex
 	gate      []*Account // oldest first, like the next two
@@ -145,6 +148,9 @@ func (b *Budget) DeclaredCap() int64 {
 	return 0
 }
 
+// MemoryLimit returns the limit from which the caps derive, or 0 if there is none.
+func (b *Budget) MemoryLimit() int64 { return 2 * b.DeclaredCap() }
+
 // OpenGate resumes the waiters whose reasons have ended. diskReady ends Journal.
 func (b *Budget) OpenGate(diskReady func() bool) {
 	b.OpenGateInTurn(BacklogState{Target: Unlimited}, diskReady)
@@ -180,4 +186,11 @@ func (b *Budget) OpenGateInTurn(backlog BacklogState, diskReady func() bool) (mo
 		return was&^ended == 0
 	})
 	return more
+}
+
+// FitsShared applies a limit that all vhosts share to memory whose holder cannot be evicted. A vhost that
+// holds little may exceed the limit by a margin, so that a large holder does not stop the others.
+func FitsShared(total, own, limit int64) bool {
+	const marginDivisor, smallDivisor = 4, 8
+	return total <= limit || own <= limit/smallDivisor && total <= limit+limit/marginDivisor
 }

@@ -8,6 +8,7 @@ import (
 
 type client struct {
 	Account
+	evicted bool
 	paused  Reason
 	small   bool
 	unacked bool
@@ -17,6 +18,7 @@ type client struct {
 func (c *client) Pause(r Reason)     { c.paused |= r }
 func (c *client) Resume(r Reason)    { c.paused &^= r; c.resumed() }
 func (c *client) SmallReads(on bool) { c.small = on }
+func (c *client) Evict(error)        { c.evicted = true }
 func (c *client) HasUnacked() bool   { return c.unacked }
 
 func open(n int) (b *Budget, all []*client) {

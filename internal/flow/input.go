@@ -10,7 +10,7 @@ import (
 // A large message announces its size and waits until all of it fits. An admitted message never
 // waits for another one. A connection that interleaves messages can wait while it has admitted ones,
 // but the oldest sender never does, so there is no deadlock. Input of unknown size, such as a
-// transaction, could deadlock if it waited, and is refused at the cap.
+// transaction, could deadlock if it waited, so the cap refuses its largest holder.
 
 // LargeMessage is the size above which sessions announce a message.
 const LargeMessage = maxRead
@@ -30,12 +30,12 @@ func (b *Budget) errInputCap() error {
 	return fmt.Errorf("unfinished messages of all connections take more than %d bytes", b.inputCap.Load())
 }
 
-// HoldUnannounced adds n bytes to *own, the unannounced input of one client. It fails at the cap,
-// unless the client stays within free bytes or is the only one.
-func (b *Budget) HoldUnannounced(own *int64, n, free int64) error {
-	sum := b.unannounced.Add(n)
-	if limit := b.inputCap.Load(); n > 0 && limit > 0 && sum > limit && *own+n > free && sum > *own+n {
-		b.unannounced.Add(-n)
+// HoldUnannounced adds n bytes to *own, the input of a client that has not logged in. It fails at the cap,
+// unless the client is the only one. Such a client must not be able to evict another.
+func (b *Budget) HoldUnannounced(own *int64, n int64) error {
+	sum := b.unannounced.AddAnonymous(n)
+	if limit := b.inputCap.Load(); n > 0 && limit > 0 && sum > limit && sum > *own+n {
+		b.unannounced.AddAnonymous(-n)
 		return b.errInputCap()
 	}
 	*own += n
@@ -44,6 +44,7 @@ func (b *Budget) HoldUnannounced(own *int64, n, free int64) error {
 
 // Hold adds n bytes of incomplete input, or releases them if n is negative. Each of the given
 // number of connections may hold a little beyond the cap, because most reads end within a message.
+// So may the only holder, at any size.
 func (a *Account) Hold(n, connections int64) error {
 	var free int64
 	if n < 0 {
@@ -54,8 +55,16 @@ func (a *Account) Hold(n, connections int64) error {
 	// The oldest sender is admitted at any size. Its excess over the cap counts as unannounced,
 	// which keeps the incomplete input of concurrent senders within twice the cap.
 	covered := min(a.admitted.Load(), a.b.inputCap.Load())
-	change := min(max(a.held+n-covered, 0)-a.unannounced, max(n, 0))
-	if err := a.b.HoldUnannounced(&a.unannounced, change, free); err != nil {
+	own, limit := a.unannounced.Bytes(), a.b.inputCap.Load()
+	change := min(max(a.held+n-covered, 0)-own, max(n, 0))
+	if own+change <= free || own == a.b.unannounced.Used() {
+		limit = 0
+	}
+	// A login has no free bytes, so it could evict a connection that stays within its own.
+	if connections == 0 && limit > 0 && change > 0 && a.b.unannounced.Used()+change > limit {
+		return a.b.errInputCap()
+	}
+	if err := a.b.unannounced.Add(&a.unannounced, change, limit, a.b.errInputCap); err != nil {
 		return err
 	}
 	a.held += n
@@ -125,7 +134,7 @@ func (a *Account) Fill(n, above int64) bool {
 func (b *Budget) fits(a *Account) bool {
 	limit := b.inputCap.Load()
 	return limit == 0 || len(b.senders) == 0 || b.senders[0] == a ||
-		b.admitted+b.unannounced.Load()+a.announced-a.admitted.Load() <= limit
+		b.admitted+b.unannounced.Used()+a.announced-a.admitted.Load() <= limit
 }
 
 func (b *Budget) admit(a *Account, queued bool) {

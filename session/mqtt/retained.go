@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/flow"
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
 )
 
@@ -77,7 +78,7 @@ func (h *Hub) checkRetained(size int64) error {
 	if size > h.opt.MaxRetainedBytes {
 		return wire.Errorf(wire.QuotaExceeded, "retained messages would exceed %d bytes; delete some or raise mqtt.max_retained", h.opt.MaxRetainedBytes)
 	}
-	if limit := h.memoryLimit(); limit > 0 && h.retainedBytes.Load() > limit/8 {
+	if limit := h.memoryLimit(); limit > 0 && !flow.FitsShared(h.retainedBytes.Load(), size, limit/8) {
 		return wire.Errorf(wire.QuotaExceeded, "retained messages would exceed an eighth of the memory limit; delete some or raise limits.memory")
 	}
 	return nil
