@@ -78,13 +78,17 @@ func (c *Conn) holdAtLimit(p *publish) (int64, *Error) {
 	if size <= flow.LargeMessage || reason == "" {
 		return 0, nil
 	}
-	held := &c.b.disk.limitedBytes
-	others := held.Add(size) - size
-	if others > c.b.pager.softLimit.Load() {
-		held.Add(-size)
+	all, own := c.addLimitedBytes(size)
+	if !flow.FitsShared(all-size, own-size, c.b.pager.softLimit.Load()) {
+		c.addLimitedBytes(-size)
 		return 0, refuse(ResourceError, "no memory is left for another large message to wait: %s", reason)
 	}
 	return size, nil
+}
+
+// addLimitedBytes returns the new sums of holdAtLimit for all vhosts, and for the connection's.
+func (c *Conn) addLimitedBytes(n int64) (all, own int64) {
+	return c.b.disk.limitedBytes.Add(n), c.vhost.account.limitedBytes.Add(n)
 }
 
 // BlockedBy returns the reason if the connection waits at a limit on bytes, and otherwise "".

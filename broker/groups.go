@@ -106,11 +106,22 @@ func (q *Queue) admitToGroup(p *publish, g keyedGroup) verdict {
 		r.why = longKey
 	case q.sm.Groups() >= q.b.maxGroups() && !q.sm.HasGroup(g.group):
 		r.why = manyGroups
+	case q.vhostHasMaxGroups() && !q.sm.HasGroup(g.group):
+		r.why = manyVHostGroups
 	}
 	if r.why != taken { // a publisher without confirms is not told
 		q.b.warnOfRefusal(r)
 	}
 	return r.why
+}
+
+// refuseGroup returns the error for manyGroups or manyVHostGroups.
+func (q *Queue) refuseGroup(why verdict) *Error {
+	owner, limit := queueName(q.name, q.vhost), q.b.maxGroups()
+	if why == manyVHostGroups {
+		owner, limit = "vhost '"+q.vhost+"'", q.mu.metered.Load().maxVHostGroups()
+	}
+	return refuse(ResourceError, "%s has reached its limit of %d message groups; consume messages, or raise the memory limit", owner, limit)
 }
 
 func (b *Broker) warnOfRefusal(r refusal) {

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"github.com/firemq/firemq/broker/internal/catalog"
+	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/kafkaquota"
 )
 
@@ -16,7 +17,7 @@ func (s State) AlterKafkaQuota(entity kafkaquota.Entity, edit func(*kafkaquota.V
 	var none, added kafkaquota.Values
 	edit(&added)
 	if added != none {
-		if e := s.b.accounts.Enable(); e != nil {
+		if e := s.b.accounts.Enable(dataformat.Quotas); e != nil {
 			return e
 		}
 	}

@@ -22,14 +22,16 @@ type queueLock struct {
 }
 
 type meteredQueue struct {
-	q     *Queue
-	meter *quota.Meter
+	q      *Queue
+	meter  *quota.Meter
+	groups int // that its vhost has counted; guarded by q.mu
 }
 
 func (l *queueLock) Unlock() {
 	if m := l.metered.Load(); m != nil && !m.q.IsStream() { // a stream's log sets its meter
 		m.meter.SetConsumers(m.q.consumers.Len() > 0, m.q.sm.Unacked() > 0 && !m.q.deleted)
 		m.meter.Set(m.q.stored().Total())
+		m.countGroups()
 	}
 	l.Mutex.Unlock()
 }
@@ -47,7 +49,7 @@ func (q *Queue) setMeter(newMeter func(name string) *quota.Meter) {
 	meter := newMeter(usage.NameForLimits(q.usageName()))
 	var metered *meteredQueue
 	if meter != nil {
-		metered = &meteredQueue{q, meter}
+		metered = &meteredQueue{q: q, meter: meter}
 	}
 	q.mu.metered.Store(metered)
 	if q.IsStream() {

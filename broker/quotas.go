@@ -3,8 +3,10 @@ package broker
 import (
 	"maps"
 	"sync"
+	"sync/atomic"
 
 	"github.com/firemq/firemq/broker/internal/catalog"
+	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/quota"
 	"github.com/firemq/firemq/internal/usage"
 )
@@ -30,6 +32,8 @@ type account struct {
 	messages    usage.Traffic // of closed channels; guarded by census.mu
 	network     usage.Traffic // of closed connections; guarded by Broker.connMu
 	connections int           // of a user, with internal ones; guarded by Usage.mu
+
+	limitedBytes atomic.Int64 // of a vhost; see holdAtLimit
 }
 
 func newUsage(b *Broker) *Usage {
@@ -39,10 +43,17 @@ func newUsage(b *Broker) *Usage {
 // Usage returns the account of the broker's resources.
 func (b *Broker) Usage() *Usage { return b.accounts }
 
-// Enable raises the data format, so that no release which would ignore a limit can open the data. It
-// can wait for the disk. Error: PreconditionFailed.
-func (u *Usage) Enable() *Error {
-	if enable := u.b.opt.EnableQuotas; enable != nil {
+// Enable raises the data format to a quota.Format, so that no release which would ignore a limit can open
+// the data. It can wait for the disk. Error: PreconditionFailed.
+func (u *Usage) Enable(format int) *Error {
+	var enable func() error
+	switch format {
+	case dataformat.Quotas:
+		enable = u.b.opt.EnableQuotas
+	case dataformat.ConsumerLimit:
+		enable = u.b.opt.EnableConsumerLimit
+	}
+	if enable != nil {
 		if err := enable(); err != nil {
 			return refuse(PreconditionFailed, "cannot store the limit: %v", err)
 		}
@@ -59,7 +70,7 @@ func (u *Usage) Prepare(kind quota.Kind, limits map[string]int) *Error {
 	if err := kind.Check(limits); err != nil {
 		return refuse(PreconditionFailed, "%v", err)
 	}
-	return u.Enable()
+	return u.Enable(quota.Format(limits))
 }
 
 // DefaultLimits returns the limits of a new vhost with that name, or nil.
@@ -72,22 +83,26 @@ func (u *Usage) DefaultLimits(vhost string) Limits {
 	return nil
 }
 
-// HasQuotas reports whether any stored limit needs Enable.
-func (u *Usage) HasQuotas() bool {
+// Format returns the highest quota.Format of the stored limits and Kafka quotas.
+func (u *Usage) Format() (format int) {
 	for _, user := range u.b.users.Users() {
 		if quota.HasExtensions(user.Limits) {
-			return true
+			format = dataformat.Quotas
 		}
 	}
 	u.b.topo.RLock()
 	defer u.b.topo.RUnlock()
 	for _, v := range u.b.topo.vhosts {
-		if quota.HasExtensions(v.limits) || v.kafkaQuotas.Len() > 0 {
-			return true
+		format = max(format, quota.Format(v.limits))
+		if v.kafkaQuotas.Len() > 0 {
+			format = max(format, dataformat.Quotas)
 		}
 	}
-	return false
+	return format
 }
+
+// HasQuotas reports whether any stored limit needs Enable.
+func (u *Usage) HasQuotas() bool { return u.Format() != 0 }
 
 // start applies the recovered limits.
 func (u *Usage) start() {
@@ -105,6 +120,9 @@ func (u *Usage) applyLimits(v *VHost) {
 	v.account.limits.Configure(v.limits, func(newMeter func(string) *quota.Meter) {
 		for _, q := range v.allQueues() {
 			q.mu.Lock()
+			if old := q.mu.metered.Load(); old != nil {
+				old.setGroups(0) // the unlock counts them for the new meter
+			}
 			q.setMeter(newMeter)
 			meter := q.Meter()
 			if meter != nil && !q.IsStream() {

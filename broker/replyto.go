@@ -47,13 +47,13 @@ func (ch *Channel) consumeReplies(a *ConsumeArgs) (*Consumer, *Error) {
 		return nil, refuse(PreconditionFailed, "reply consumer already set")
 	}
 	conn := ch.conn
-	if e := conn.reserve(queueMemory+consumerMemory+int64(a.Args.Memory()), true); e != nil {
-		return nil, e
-	}
 	cfg := queue.Plain
 	cfg.MaxLength, cfg.MaxBytes, cfg.Overflow = replyLength, replyBytes, queue.RejectPublish
 	q := conn.b.privateQueue(roleReply, conn.vhost.name, unique(replyPrefix), policy.Settings{Type: policy.Classic, Config: cfg})
 	c := ch.newConsumer(a, q)
+	if e := conn.admitConsumer(c); e != nil {
+		return nil, e
+	}
 	q.consumers.Add(c, ch)
 	q.sm.AddConsumer(&c.Consumer)
 	if a.Credited && a.Credit > 0 {

@@ -6,6 +6,7 @@ import (
 	"unsafe"
 
 	"github.com/firemq/firemq/broker/internal/trash"
+	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/quota"
 	"github.com/firemq/firemq/internal/usage"
 )
@@ -70,14 +71,19 @@ func (r *usageReport) addVHost(v *VHost) {
 		out.DefinitionMemory += exchangeMemory + x.kept
 	}
 	out.Memory = out.DefinitionMemory
+	out.Unpaged.Share = v.account.limits.MemoryShare(r.b.budget.MemoryLimit())
+	out.Unpaged.Consumers.Memory = v.account.limits.ConsumerMemory()
 
 	var p pacer
 	add := func(q *Queue) {
 		q.mu.Lock()
 		o := q.usage()
 		out.DefinitionMemory += queueMemory + q.kept
+		groups := int64(q.sm.Groups())
 		q.mu.Unlock()
 		out.Size.Add(&o.Size)
+		out.Unpaged.Groups.Memory += groups * queue.GroupMemory
+		out.Unpaged.Groups.Consider(usage.Holder{Name: q.name, Amount: groups})
 		if o.Stored.Total() > 0 {
 			out.Objects = append(out.Objects, o)
 		}
@@ -125,7 +131,15 @@ func (r *usageReport) addConnections() {
 		clients.Consumers, clients.ExclusiveQueues = len(c.consumers), len(c.exclusive)
 		c.mu.Unlock()
 		clients.ClientMemory += int64(clients.Consumers) * consumerMemory
+		uncommitted := c.limits.Uncommitted()
+		clients.ClientMemory += uncommitted.Memory
 		r.addClient(c, clients, c.networkTraffic())
+		if v := r.vhosts[c.vhost]; v != nil {
+			v.Stored[usage.Uncommitted] += uncommitted.Stored
+			v.Unpaged.Transactions.Memory += uncommitted.Memory
+			v.Unpaged.Transactions.Consider(usage.Holder{Name: c.info.Name, User: c.User(), Amount: uncommitted.Memory})
+			v.Unpaged.Consumers.Consider(usage.Holder{Name: c.info.Name, User: c.User(), Amount: int64(clients.Consumers)})
+		}
 	}
 }
 
@@ -167,7 +181,7 @@ func (r *usageReport) addLimits(users map[string]*account) {
 	for v, out := range r.vhosts {
 		out.SetLimits(v.account.limits.Status(), r.b.VHostLimits(v.name), map[string]int{
 			quota.MaxConnections: out.Connections, quota.MaxQueues: out.Queues,
-			quota.MaxExchanges: out.Exchanges, quota.MaxBindings: out.Bindings,
+			quota.MaxExchanges: out.Exchanges, quota.MaxBindings: out.Bindings, quota.MaxConsumers: v.account.limits.Consumers(),
 		})
 	}
 	for name, a := range users {

@@ -185,8 +185,8 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 			log.Error("cannot raise the data format; an earlier release cannot read the trash", "error", err)
 		}
 	}
-	if marker.Format < dataformat.Quotas && b.Usage().HasQuotas() { // likewise, or definitions.json was edited
-		if err := d.enableQuotas(); err != nil {
+	if format := b.Usage().Format(); marker.Format < format { // likewise, or definitions.json was edited
+		if err := d.enableFormat(format); err != nil {
 			log.Error("cannot raise the data format; an earlier release would ignore the limits of vhosts and users", "error", err)
 		}
 	}
@@ -217,6 +217,7 @@ func (d *Dir) configure(o *broker.Options, src *source, marker dataformat.Marker
 	d.marker = marker
 	o.EnableACLs = d.enableACLs
 	o.EnableQuotas = d.enableQuotas
+	o.EnableConsumerLimit = d.enableConsumerLimit
 	o.EnableWorkQueues = d.enableWorkQueues
 	o.EnableEarlyDelivery = d.enableEarlyDelivery
 	// A later format needs no call from the broker: Open and backups raise it, and the cluster version

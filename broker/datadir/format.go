@@ -61,6 +61,8 @@ func (d *Dir) enableACLs() error { return d.enableFormat(dataformat.ACLs) }
 
 func (d *Dir) enableQuotas() error { return d.enableFormat(dataformat.Quotas) }
 
+func (d *Dir) enableConsumerLimit() error { return d.enableFormat(dataformat.ConsumerLimit) }
+
 func (d *Dir) enableWorkQueues(groups bool) error {
 	if groups {
 		return d.enableFormat(dataformat.WorkQueues)

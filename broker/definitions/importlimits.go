@@ -7,6 +7,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/quota"
 	"github.com/firemq/firemq/route"
 )
@@ -60,14 +61,15 @@ func (m *importer) limitsWhileDeclaring(vhost string) broker.Limits {
 	return limits
 }
 
-// storesQuotas reports whether the import needs broker.Usage.Enable.
-func (m *importer) storesQuotas() bool {
-	for v := range m.vhosts {
-		if quota.HasExtensions(m.limitsAfter(v)) {
-			return true
-		}
+// limitsFormat returns the highest quota.Format that the import needs.
+func (m *importer) limitsFormat() (format int) {
+	if len(m.kafkaQuotas) > 0 || slices.ContainsFunc(m.newUsers, func(u auth.User) bool { return quota.HasExtensions(u.Limits) }) {
+		format = dataformat.Quotas
 	}
-	return slices.ContainsFunc(m.newUsers, func(u auth.User) bool { return quota.HasExtensions(u.Limits) })
+	for v := range m.vhosts {
+		format = max(format, quota.Format(m.limitsAfter(v)))
+	}
+	return format
 }
 
 // checkObjectLimits finds the vhosts that cannot take their new queues, exchanges or bindings.

@@ -23,6 +23,7 @@ type Client struct {
 	active bool // see Refresh
 	ticket bool // the next message is admitted
 	pacing
+	uncommitted uncommitted
 
 	advisory  bool        // its protocol asks it to stop, so publishes can be in flight; immutable
 	warned    atomic.Bool // it was asked before it could publish
@@ -111,7 +112,7 @@ func (c *Client) AdmitTo(m *Meter) bool {
 
 // enter blocks the client unless it may add to a space.
 func (c *Client) enter(s *Space) bool {
-	if !s.Full() {
+	if !s.Full() || c.mayContinueTransaction(s) {
 		return true
 	}
 	admitted := c.mayUseReserve(s)

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/firemq/firemq/internal/dataformat"
 )
 
 // The names of the limits. A negative value means no limit.
@@ -16,6 +18,7 @@ const (
 
 	MaxExchanges = "max-exchanges"
 	MaxBindings  = "max-bindings"
+	MaxConsumers = "max-consumers"
 	MaxBytes     = "max-bytes"
 	MaxRate      = "max-publish-rate"      // messages per second
 	MaxByteRate  = "max-publish-byte-rate" // bytes per second
@@ -47,7 +50,7 @@ func (k Kind) Names() []string {
 	if k == User {
 		return []string{MaxConnections, MaxChannels, MaxRate, MaxByteRate}
 	}
-	return []string{MaxConnections, MaxQueues, MaxExchanges, MaxBindings, MaxBytes, MaxRate, MaxByteRate}
+	return []string{MaxConnections, MaxQueues, MaxExchanges, MaxBindings, MaxConsumers, MaxBytes, MaxRate, MaxByteRate}
 }
 
 // Has reports whether an owner can have a limit of that name.
@@ -72,7 +75,7 @@ func CountsBytes(name string) bool {
 // IsRate reports whether a limit is an amount per second.
 func IsRate(name string) bool { return name == MaxRate || name == MaxByteRate }
 
-// IsExtension reports whether a limit is one that RabbitMQ lacks. Storing it needs dataformat.Quotas.
+// IsExtension reports whether a limit is one that RabbitMQ lacks.
 func IsExtension(name string) bool {
 	return VHost.Has(name) && name != MaxConnections && name != MaxQueues
 }
@@ -85,6 +88,17 @@ func HasExtensions(limits map[string]int) bool {
 		}
 	}
 	return false
+}
+
+// Format returns the first data format that can store the limits, or 0 if every format can.
+func Format(limits map[string]int) int {
+	if _, set := limits[MaxConsumers]; set {
+		return dataformat.ConsumerLimit
+	}
+	if HasExtensions(limits) {
+		return dataformat.Quotas
+	}
+	return 0
 }
 
 // Check validates the extensions among an owner's limits.

@@ -4,7 +4,7 @@
 // Client before it begins a message.
 //
 // Invariants:
-//   - A limit only makes publishers wait. Nothing here refuses or removes a stored message.
+//   - A limit makes publishers wait, or refuses what cannot be paged. Nothing here removes a stored message.
 //   - A message that has begun is never stopped, because it holds memory that other vhosts need.
 //   - Timers run only while a client waits, so idle owners cause no work.
 //   - An owner without limits has no Space, Rate or Meter.
@@ -34,6 +34,7 @@ type Owner struct {
 	limits      atomic.Pointer[limits]       // nil if it has none
 	throttled   [len(rateNames)]atomic.Int64 // ns for which clients have waited
 	wantsReview atomic.Bool                  // clients wait, and no review is scheduled; changes under mu
+	memory      memory
 
 	mu        sync.Mutex // a leaf
 	waiting   map[*Client]*Space
@@ -83,7 +84,11 @@ func (o *Owner) Configure(values map[string]int, remeter func(newMeter func(name
 		remeter(next.newMeter)
 	}
 	next.whole = next.spaces[""]
+	o.replaceLimits(old, next, sizes, replaced)
+	o.meterTransactions()
+}
 
+func (o *Owner) replaceLimits(old, next *limits, sizes map[string]int64, replaced bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for prefix, s := range next.spaces {

@@ -60,7 +60,7 @@ func (o *Owner) review() {
 	waiting := maps.Clone(o.waiting)
 	o.mu.Unlock()
 	for c, s := range waiting {
-		if !s.Full() || c.mayUseReserve(s) {
+		if !s.Full() || c.mayContinueTransaction(s) || c.mayUseReserve(s) {
 			c.unblock(s)
 		}
 	}

@@ -25,12 +25,13 @@ const (
 	Held        // by a delayed exchange
 	InStream    // without the segments that are only in a bucket
 	Protocol    // MQTT sessions and retained messages, Kafka's groups, and deduplication keys
+	Uncommitted // in an open transaction; only a vhost has these, and no Object
 	States
 )
 
 // String returns the state's name in the API and the metrics.
 func (s State) String() string {
-	return [States]string{"ready", "unacked", "delayed", "dead_letters", "held", "stream", "protocol_state"}[s]
+	return [States]string{"ready", "unacked", "delayed", "dead_letters", "held", "stream", "protocol_state", "uncommitted"}[s]
 }
 
 // Bytes divides stored bytes by State.
@@ -155,6 +156,7 @@ type VHost struct {
 	Queues, Exchanges, Bindings int   // Queues includes streams, and Exchanges omits the predeclared ones
 	DefinitionMemory            int64 // of these three, without messages
 	Trash                       int64 // estimated bytes, which Size omits
+	Unpaged                     Unpaged
 
 	Objects []Object           // those that store anything, in no order
 	ByUser  map[string]Clients // may be nil

@@ -6,7 +6,8 @@ import { form } from "./form.js";
 const RATES = [["max-publish-rate", "published messages per second"], ["max-publish-byte-rate", "published bytes per second"]];
 const CHOICES = {
   user: [["max-connections", "connections"], ["max-channels", "channels"], ...RATES],
-  vhost: [["max-queues", "queues"], ["max-connections", "connections"], ["max-exchanges", "exchanges"], ["max-bindings", "bindings"], ["max-bytes", "stored bytes"], ...RATES],
+  vhost: [["max-queues", "queues"], ["max-connections", "connections"], ["max-exchanges", "exchanges"], ["max-bindings", "bindings"],
+    ["max-consumers", "consumers"], ["max-bytes", "stored bytes"], ...RATES],
 };
 
 /** @param {string} limit */

@@ -7,6 +7,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/internal/frames/stomp"
+	"github.com/firemq/firemq/internal/quota"
 	"github.com/firemq/firemq/session/internal/endpoint"
 )
 
@@ -20,7 +21,7 @@ const (
 type transaction struct {
 	frames   [][]byte
 	receipts [][]byte // of SEND frames; sent only if the transaction commits
-	held     int64    // accounted bytes
+	held     quota.TransactionSize
 }
 
 func (s *client) begin(f *wire.Frame) error {
@@ -62,15 +63,31 @@ func (s *client) addToTransaction(f *wire.Frame, encoded, receipt []byte) error 
 			return err
 		}
 	}
-	size := int64(len(encoded)+len(receipt)) + frameOverhead
-	if e := s.Hold(size); e != nil {
-		return e
+	size := quota.TransactionSize{Memory: int64(len(encoded)+len(receipt)) + frameOverhead}
+	if f.Command == "SEND" { // its queues are unknown until the commit
+		size.Stored = int64(len(encoded))
 	}
-	tx.frames, tx.held = append(tx.frames, bytes.Clone(encoded)), tx.held+size
+	if err := s.holdUncommitted(size); err != nil {
+		return err
+	}
+	tx.frames = append(tx.frames, bytes.Clone(encoded))
+	tx.held.Add(size)
 	if receipt != nil {
 		tx.receipts = append(tx.receipts, bytes.Clone(receipt))
 	}
 	return nil
+}
+
+// holdUncommitted accounts for frames in the vhost's limits and in the broker's budget.
+func (s *client) holdUncommitted(size quota.TransactionSize) error {
+	if err := s.Conn.Limits().HoldUncommitted(s.Conn.Account(), size); err != nil {
+		return &broker.Error{Kind: broker.ResourceError, Text: err.Error()}
+	}
+	e := s.Hold(size.Memory)
+	if e != nil {
+		s.Conn.Limits().ReleaseUncommitted(size)
+	}
+	return endpoint.Err(e)
 }
 
 // endTransaction handles ABORT, and COMMIT, which is atomic.
@@ -79,15 +96,13 @@ func (s *client) endTransaction(f *wire.Frame) error {
 	if err != nil {
 		return err
 	}
-	s.Hold(-tx.held)
+	s.Hold(-tx.held.Memory)
+	s.Conn.Limits().ReleaseUncommitted(tx.held)
 	if f.Command == "COMMIT" {
 		err = s.commit(tx)
 	}
 	if err == broker.ErrDiskWait { // the endpoint repeats the frame
-		if e := s.Hold(tx.held); e != nil {
-			return e
-		}
-		return err
+		return cmp.Or(s.holdUncommitted(tx.held), err)
 	}
 	delete(s.transactions, f.Get("transaction"))
 	return err

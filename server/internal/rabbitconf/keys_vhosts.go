@@ -29,7 +29,7 @@ var vhostRules = []rule{
 	{`default_limits.vhosts.$id.max_connections default_limits.vhosts.$id.max_queues default_policies.operator.$id.max_length
 		default_policies.operator.$id.max_length_bytes default_policies.operator.$id.delivery_limit`, inTemplate(setNumber(parseCount))},
 	{`default_limits.vhosts.$id.max_exchanges default_limits.vhosts.$id.max_bindings default_limits.vhosts.$id.max_bytes
-		default_limits.vhosts.$id.max_publish_rate default_limits.vhosts.$id.max_publish_byte_rate`, inTemplate(setQuota)},
+		default_limits.vhosts.$id.max_consumers default_limits.vhosts.$id.max_publish_rate default_limits.vhosts.$id.max_publish_byte_rate`, inTemplate(setQuota)},
 	{`default_policies.operator.$id.max_in_memory_bytes default_policies.operator.$id.max_in_memory_length
 		default_policies.operator.$id.classic_queues.queue_version default_policies.operator.$id.queue_version`, always(Irrelevant, ownEngine)},
 	{`default_policies.operator.$id.classic_queues.ha_mode default_policies.operator.$id.classic_queues.ha_params

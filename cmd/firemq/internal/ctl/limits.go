@@ -26,7 +26,7 @@ func (x *ctl) limitVerbs() []*cobra.Command {
 	})
 	setVHost.Long = setVHost.Short + `. LIMIT is one of:
 
-  max-connections, max-queues, max-exchanges, max-bindings
+  max-connections, max-queues, max-exchanges, max-bindings, max-consumers
   max-bytes              stored bytes at which the vhost's publishers are blocked, such as 10GiB
   max-bytes:PREFIX       the same for the queues, streams and topics whose names begin with PREFIX
   max-publish-rate       messages per second
