@@ -67,6 +67,7 @@ func placeholderFor(limit string) string {
 
 func (d *doctor) blameMemory(used uint64, fix *advice) string {
 	const minShare = 10 // a vhost with less than a tenth of the memory is not the cause
+	const mainCause = 3 // likewise for a third of the vhost's memory
 	vhosts, _ := ranked(d.account.VHosts, func(v *usage.VHost) int64 { return v.Memory })
 	if len(vhosts) == 0 || vhosts[0].Memory < int64(used/minShare) {
 		return ""
@@ -77,6 +78,12 @@ func (d *doctor) blameMemory(used uint64, fix *advice) string {
 		return " Another vhost uses the most."
 	}
 	cause := fmt.Sprintf(" Vhost '%s' uses the most, about %s.", v.Name, sizeText(v.Memory))
+	if holdings := d.blameUnpaged(v, v.Memory/mainCause, fix); holdings != "" {
+		if v.Unpaged.Share == 0 {
+			contain(v, quota.MaxBytes, fix)
+		}
+		return cause + holdings
+	}
 	messages := v.Memory - v.DefinitionMemory - v.ClientMemory
 	memory := func(o *usage.Object) int64 { return o.Memory }
 	objects, _ := ranked(v.Objects, memory)

@@ -42,6 +42,10 @@ func (d *doctor) vhostLimit(v *usage.VHost, l quota.Status) {
 		f.Cause += d.largestUser(v, "connection", connectionsOf)
 	case l.Name == quota.MaxQueues:
 		f.Cause += d.largestUser(v, "exclusive queue", exclusiveQueuesOf)
+	case l.Name == quota.MaxConsumers:
+		f.Cause += d.blameConsumers(v, &fix)
+	case l.Name == quota.MaxBytes && mainState(v.Stored) == usage.Uncommitted:
+		f.Cause += d.blameTransactions(v, &fix)
 	case quota.CountsBytes(l.Name) && !quota.IsRate(l.Name):
 		size := storedUnder(l.Name)
 		objects, _ := ranked(v.Objects, size)

@@ -84,6 +84,7 @@ func (d *doctor) examine(vhosts []string) {
 	d.bucket()
 	d.offloading()
 	d.ownerLimits()
+	d.memoryShares()
 	applied := make(map[*policy.Policy]bool)
 	for _, v := range vhosts {
 		d.queues(v, applied)
