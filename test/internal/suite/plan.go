@@ -114,7 +114,7 @@ var rules = []rule{
 	{"root", "test/crash", "*FullDisk* SmallDisk PagingFillsTheDisk ReadOnlyDirectory"},
 
 	{"upgrade", "test/kafka", "RollingUpgrade"},
-	{"upgrade", "test/quota", "RollingUpgrade"},
+	{"upgrade", "test/quota", "RollingUpgrade|UpgradeToConsumerLimit"},
 	{"upgrade", "test/workqueue", "RollingUpgrade"},
 	{"upgrade", "test/qualify", "QualifyAsRoot"},
 
