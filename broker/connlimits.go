@@ -57,6 +57,13 @@ func (ch *Channel) streamDeliveries() uint64 {
 // mayStoreIn applies the limits on bytes to a routed message, and blocks the connection if it fails. See
 // quota.Client.AdmitTo for canWait. Any goroutine may call it, with no lock held.
 func (c *Conn) mayStoreIn(queues []*Queue, size int64, canWait bool) bool {
+	c.noteRoute(queues, size)
+	return !slices.ContainsFunc(queues, func(q *Queue) bool {
+		return q.Meter().Full() != nil && !q.isDeleted() && !c.limits.AdmitTo(q.Meter(), canWait)
+	})
+}
+
+func (c *Conn) noteRoute(queues []*Queue, size int64) {
 	var target *quota.Meter
 	for _, q := range queues {
 		if meter := q.Meter(); meter != nil && meter.Backlog() >= target.Backlog() {
@@ -64,9 +71,6 @@ func (c *Conn) mayStoreIn(queues []*Queue, size int64, canWait bool) bool {
 		}
 	}
 	c.limits.RoutedTo(target, size, len(queues))
-	return !slices.ContainsFunc(queues, func(q *Queue) bool {
-		return q.Meter().Full() != nil && !q.isDeleted() && !c.limits.AdmitTo(q.Meter(), canWait)
-	})
 }
 
 // mayStore is mayStoreIn for messages that wait already.
@@ -89,13 +93,17 @@ func (c *Conn) holdAtLimit(p *publish) (int64, *Error) {
 	if size <= flow.LargeMessage || reason == "" {
 		return 0, nil
 	}
-	held := &c.b.disk.limitedBytes
-	others := held.Add(size) - size
-	if others > c.b.pager.softLimit.Load() {
-		held.Add(-size)
+	all, own := c.addLimitedBytes(size)
+	if !flow.FitsShared(all-size, own-size, c.b.pager.softLimit.Load()) {
+		c.addLimitedBytes(-size)
 		return 0, refuse(ResourceError, "no memory is left for another large message to wait: %s", reason)
 	}
 	return size, nil
+}
+
+// addLimitedBytes returns the new sums of holdAtLimit for all vhosts, and for the connection's.
+func (c *Conn) addLimitedBytes(n int64) (all, own int64) {
+	return c.b.disk.limitedBytes.Add(n), c.vhost.account.limitedBytes.Add(n)
 }
 
 // BlockedBy returns the reason if the connection waits at a limit on bytes, and otherwise "".

@@ -23,8 +23,9 @@ type queueLock struct {
 }
 
 type meteredQueue struct {
-	q     *Queue
-	meter *quota.Meter
+	q      *Queue
+	meter  *quota.Meter
+	groups int // that its vhost has counted; guarded by q.mu
 }
 
 func (l *queueLock) Unlock() {
@@ -32,6 +33,7 @@ func (l *queueLock) Unlock() {
 		stored := m.q.stored()
 		m.meter.SetQueue(m.q.isWorkedOn(), stored[usage.DeadLetters])
 		m.meter.Set(stored.Total())
+		m.countGroups()
 	}
 	l.Mutex.Unlock()
 }
@@ -49,7 +51,7 @@ func (q *Queue) setMeter(newMeter func(name string) *quota.Meter) {
 	meter := newMeter(usage.NameForLimits(q.usageName()))
 	var metered *meteredQueue
 	if meter != nil {
-		metered = &meteredQueue{q, meter}
+		metered = &meteredQueue{q: q, meter: meter}
 		if q.IsStream() {
 			meter.MarkStream()
 		}

@@ -23,6 +23,7 @@ type Client struct {
 	active bool // see Refresh
 	ticket bool // the next message is admitted
 	pacing
+	uncommitted uncommitted
 
 	advisory  bool         // its protocol asks it to stop, so publishes can be in flight; immutable
 	warned    atomic.Bool  // it was asked before it could publish
@@ -144,7 +145,7 @@ func (c *Client) AdmitTo(m *Meter, canWait bool) bool {
 
 // enter blocks the client unless it may add to a destination in a space.
 func (c *Client) enter(s *Space, target *Meter, routed bool) bool {
-	if !s.Full() {
+	if !s.Full() || c.mayContinueTransaction(s) {
 		return true
 	}
 	admitted := c.mayUseReserve(s, target, routed)
@@ -204,7 +205,7 @@ func (c *Client) withLoans(f func(*loans)) {
 
 func (c *Client) mayResume(w waiter) bool {
 	switch {
-	case !w.space.Full():
+	case !w.space.Full() || c.mayContinueTransaction(w.space):
 		return true
 	case w.kind == forNotice:
 		return c.hasCredit(w.space, false)
