@@ -125,6 +125,11 @@ type groupModel struct {
 	order    map[uint64][]uint64 // by group: its messages that have joined it and not left
 	retrying map[uint64]int64    // due times by Seq
 	unacked  []Delivery
+
+	// By Seq, in ticks of clock. A message's place in its group is when it joined, or after a delayed
+	// retry when it was published.
+	published, place map[uint64]int
+	clock            int
 }
 
 func TestSimulationOfGroups(t *testing.T) {
@@ -137,6 +142,7 @@ func TestSimulationOfGroups(t *testing.T) {
 			}),
 			random: random, keys: []int{2, 10, 200}[seed%3], concurrency: 1, nextPos: 1, unappended: map[uint64]*message.Message{},
 			present: map[uint64]uint64{}, order: map[uint64][]uint64{}, retrying: map[uint64]int64{},
+			published: map[uint64]int{}, place: map[uint64]int{},
 		}
 		m.connect()
 		steps := []func(){
@@ -174,9 +180,10 @@ func (m *groupModel) publish() {
 		if ok {
 			m.present[e.Seq] = group
 			m.unappended[e.Seq] = msg
+			m.published[e.Seq] = m.tick()
 		}
 		if ok && s.delay == 0 {
-			m.order[group] = append(m.order[group], e.Seq)
+			m.insert(e, m.published[e.Seq])
 		}
 	}
 }
@@ -192,9 +199,22 @@ func (m *groupModel) commit() {
 
 func (m *groupModel) join() {
 	for _, e := range m.out.Joined {
-		m.order[e.Group] = append(m.order[e.Group], e.Seq)
+		m.insert(e, m.tick())
 	}
 	m.out.Joined = nil
+}
+
+func (m *groupModel) tick() int {
+	m.clock++
+	return m.clock
+}
+
+// insert adds a message to its group, or moves it there.
+func (m *groupModel) insert(e Entry, place int) {
+	order := slices.DeleteFunc(m.order[e.Group], func(seq uint64) bool { return seq == e.Seq })
+	i, _ := slices.BinarySearchFunc(order, place, func(seq uint64, place int) int { return m.place[seq] - place })
+	m.order[e.Group] = slices.Insert(order, i, e.Seq)
+	m.place[e.Seq] = place
 }
 
 func (m *groupModel) forget(e Entry) {
@@ -234,9 +254,7 @@ func (m *groupModel) observe() {
 	for _, d := range m.out.Deliver {
 		e := d.Entry
 		seq, busy := m.next(e.Group)
-		// A retry of a delayed message regains its place of publishing, which only a higher concurrency shows.
-		ordered := m.concurrency == 1 && e.Group != NoKey && !slices.ContainsFunc(m.order[e.Group], func(s uint64) bool { return s < seq })
-		if seq != e.Seq && (ordered || !e.Redelivered) || e.Group != NoKey && busy >= m.concurrency {
+		if seq != e.Seq || e.Group != NoKey && busy >= m.concurrency {
 			m.Fatalf("%+v is delivered, but its group has %d slots in use and the order %v", e, busy, m.order[e.Group])
 		}
 		m.unacked = append(m.unacked, d)
@@ -274,6 +292,7 @@ func (m *groupModel) settle() {
 			m.q.RequeueAs(d.Consumer, d.Entry, m.random.IntN(2) == 0, m.now, &m.out)
 		case 1:
 			m.retrying[d.Entry.Seq] = m.now + 1 + m.random.Int64N(50)
+			m.insert(d.Entry, m.published[d.Entry.Seq])
 			m.q.RequeueFor(d.Consumer, d.Entry, Cause{Nacked: true, RetryAt: m.retrying[d.Entry.Seq]}, m.now, &m.out)
 		default:
 			m.q.Ack(d.Consumer, &d.Entry)
