@@ -223,8 +223,8 @@ func (s *client) resume(present bool) error {
 			return err
 		}
 	} else if exists && (s.request.CleanStart || !state.persistent) { // imported without its session
-		if _, e := s.Conn.DeleteQueue(state.queue, false, false); e != nil {
-			return e
+		if err := s.discardQueue(state.queue); err != nil {
+			return err
 		}
 	}
 	for _, id := range state.flights.ordered() {

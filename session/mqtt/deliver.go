@@ -26,6 +26,9 @@ func (s *client) Deliver(d *broker.Delivery) {
 		d.Settled = true
 		return
 	}
+	if d.Consumer.Handle == groupedQueue {
+		p.QoS = groupQoS
+	}
 	size, f := p.Size(s.version), flight{awaits: ackFor(p.QoS), tag: d.Tag}
 	if d.Consumer.Tag == ownConsumer {
 		f.seq = d.Seq

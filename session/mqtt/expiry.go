@@ -189,12 +189,9 @@ func (v *vhost) finishDiscard(s *sessionState) {
 	s.wakeWaiting(err)
 }
 
-// deleteStored deletes the queue and the records of a session.
+// deleteStored deletes the messages, bindings and records of a session.
 func (v *vhost) deleteStored(s *sessionState) error {
-	if !s.persistent {
-		return nil
-	}
-	if err := v.deleteQueue(s.queue); err != nil {
+	if err := v.releaseSessionQueue(s); err != nil || !s.persistent {
 		return err
 	}
 	for batch := range slices.Chunk(s.records(), discardRecords) {

@@ -33,23 +33,24 @@ func (s *client) subscribe(packet []byte) error {
 	var requested int64
 	var reasons []byte
 	logged := false
-	add := func(filter string, options wire.SubscribeOptions) error {
+	add := func(filter string, options wire.SubscribeOptions) (granted byte, err error) {
 		if requested >= maxSubscribeMemory {
 			s.Conn.Charge(1)
-			return errPacketSubscriptions
+			return 0, errPacketSubscriptions
 		}
 		s.chargeFilter(bindUnits, filter)
 		sub, valid := s.hub.newSubscription(strings.Clone(filter), options, id)
 		requested += sub.memory(s.session.id)
 		if !valid {
-			return errInvalidShare
+			return 0, errInvalidShare
 		}
-		return s.addSubscription(sub)
+		err = s.addSubscription(sub)
+		return sub.options.QoS(), err
 	}
 	visit := func(filter string, options wire.SubscribeOptions) error {
-		err := add(filter, options)
+		granted, err := add(filter, options)
 		if err == nil {
-			reasons = append(reasons, options.QoS())
+			reasons = append(reasons, granted)
 			return nil
 		}
 		reason := reasonOf(err)
@@ -115,6 +116,9 @@ func (s *client) addSubscription(sub *subscription) error {
 	}
 	if s.bridge && sub.sharedQueue == "" {
 		sub.options = sub.options.ForBridge()
+	}
+	if err := s.grantForGroups(sub); err != nil {
+		return err
 	}
 	bind := s.bind
 	if !exists && sub.sharedQueue != "" {
@@ -186,11 +190,6 @@ func (v *vhost) addMember(sharedQueue string) error {
 
 // bind creates what a subscription lacks of its queue, consumer and binding.
 func (s *client) bind(sub *subscription) (err error) {
-	if sub.sharedQueue != "" && sub.options.QoS() == 0 {
-		if e := s.Conn.CheckWithoutAcks(sub.sharedQueue); e != nil {
-			return e
-		}
-	}
 	if sub.sharedQueue == "" {
 		err = s.consumeOwnQueue(sub.options.QoS())
 	} else {
@@ -240,6 +239,8 @@ func (s *client) consume(queue, tag string, durable bool) error {
 	if durable { // an existing queue keeps its arguments
 		declare.Passive = s.vhost.hasQueue(queue)
 		declare.Args = classic
+	} else {
+		declare.Passive = s.vhost.keepsSessionQueue(queue)
 	}
 	if _, e := s.Conn.DeclareQueue(&declare); e != nil {
 		return e
@@ -247,6 +248,7 @@ func (s *client) consume(queue, tag string, durable bool) error {
 	consumer, e := s.Channel.Consume(&broker.ConsumeArgs{Queue: queue, Tag: tag})
 	if e == nil {
 		consumer.Subscriptions = s.bindingsOf(queue)
+		s.markIfGrouped(consumer)
 		consumer.Start()
 		if durable && tag == ownConsumer {
 			s.vhost.watchQueue(s.Conn, s.session)

@@ -35,7 +35,8 @@ type vhost struct {
 	closedBytes socketBytes // of the connections that have ended
 }
 
-// share is a shared subscription. Its queue is deleted when the last member leaves.
+// share is a shared subscription. Its queue is deleted when the last member leaves, unless an
+// operator has declared it.
 type share struct {
 	members int
 	record  broker.RecordID
@@ -182,7 +183,8 @@ func (v *vhost) deleteQueue(name string) error {
 // leaveShare removes members from a shared subscription. v.mu must be held, as for the next methods.
 func (v *vhost) leaveShare(queue string, members int) {
 	s := v.shareOf(queue)
-	if s.members -= members; s.members == 0 && v.deleteQueue(queue) == nil {
+	s.members -= members
+	if s.members == 0 && (v.keepsSharedQueue(queue) || v.deleteQueue(queue) == nil) {
 		v.forget(s.record)
 		v.shares.Delete(queue)
 	}

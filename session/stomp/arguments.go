@@ -93,6 +93,14 @@ func (s *client) declare(f *wire.Frame, d *broker.QueueDeclare) (err error) {
 	return endpoint.Err(e)
 }
 
+// keepsQueue reports whether a queue has an argument that the next SUBSCRIBE could not restore.
+func (s *client) keepsQueue(name string) bool {
+	return endpoint.HasForeignArgument(s.Broker, s.Conn.VHost(), name, func(f table.Field) bool {
+		k := queuekey.OfArgument(f.Name)
+		return k.STOMP || k.Argument == 0
+	})
+}
+
 // warnOfDroppedArguments logs the headers that are queue arguments only in other protocols. Accepting
 // them would make the client's redeclaration of its existing queue fail.
 func (s *client) warnOfDroppedArguments(f *wire.Frame, queue string) {

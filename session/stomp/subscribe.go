@@ -141,7 +141,7 @@ func (s *client) unsubscribe(f *wire.Frame) error {
 	} else { // the broker may just have cancelled it
 		return harmlessError{wire.Errorf("No subscription found", "the connection has no subscription %.255q", tag[len(tagByID):])}
 	}
-	if owns && isDurable(f) {
+	if owns && isDurable(f) && !s.keepsQueue(queue) {
 		_, e := s.Conn.DeleteQueue(queue, false, false)
 		return endpoint.Err(e)
 	}

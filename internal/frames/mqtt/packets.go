@@ -151,6 +151,9 @@ type SubscribeOptions byte
 // QoS returns the maximum QoS.
 func (o SubscribeOptions) QoS() byte { return byte(o & 3) }
 
+// WithQoS replaces the maximum QoS.
+func (o SubscribeOptions) WithQoS(qos byte) SubscribeOptions { return o&^3 | SubscribeOptions(qos) }
+
 // NoLocal reports whether the client's own messages are excluded.
 func (o SubscribeOptions) NoLocal() bool { return o&4 != 0 }
 
