@@ -27,6 +27,7 @@ const (
 	early   // a repetition of a message whose record another connection is about to append
 	longKey // see admitToGroup
 	manyGroups
+	missingKey
 )
 
 // keysOf gives the keys of a run by what by names.

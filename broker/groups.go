@@ -99,6 +99,9 @@ func (t *turn) groupsOf(q *Queue, pubs []publish) []keyedGroup {
 // admitToGroup applies the limits of groups. Messages that the broker has already accepted are exempt,
 // because a refusal could drop them. q.mu must be held.
 func (q *Queue) admitToGroup(p *publish, g keyedGroup) verdict {
+	if g.group == queue.NoKey {
+		return q.admitWithoutKey(p)
+	}
 	r := refusal{q: q}
 	switch held := p.msg.Delay < 0; {
 	case p.dead || held:

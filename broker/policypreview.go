@@ -14,6 +14,7 @@ import (
 
 // Review submits the effects of the update. Errors: those of Review.Approve.
 func (u *PolicyUpdate) Review(r *Review) *Error {
+	u.warnOfEndedOrder(r)
 	if !r.canStop() {
 		return nil
 	}
@@ -34,13 +35,19 @@ func (u *PolicyUpdate) Review(r *Review) *Error {
 	return r.Approve()
 }
 
-func (u *PolicyUpdate) previewVHost(f *forecast.Forecast, r *Review, v *VHost, changes []*catalog.PolicyChange) {
+// afterChanges returns a vhost that has only the future policies of v.
+func (u *PolicyUpdate) afterChanges(v *VHost, changes []*catalog.PolicyChange) *VHost {
 	u.b.topo.RLock()
 	future := &VHost{name: v.name, policies: v.policies}
 	u.b.topo.RUnlock()
 	for _, c := range changes {
 		future.policies.Apply(c)
 	}
+	return future
+}
+
+func (u *PolicyUpdate) previewVHost(f *forecast.Forecast, r *Review, v *VHost, changes []*catalog.PolicyChange) {
+	future := u.afterChanges(v, changes)
 	exchanges, queues := u.b.affectedBy(v, changes)
 	change := &routeChange{alternates: map[string]string{}, declares: u.Imported, policies: future, parameters: u.Parameters}
 	u.previewExchanges(f, r, change, exchanges)

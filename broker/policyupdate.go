@@ -21,6 +21,8 @@ type PolicyUpdate struct {
 	b       *Broker
 	changes map[string][]*change // by vhost
 	puts    []PolicyDef
+	// unordered lists the queues whose order per key ends. Review sets it.
+	unordered []*Queue
 
 	// Bindings are those that the caller adds between Commit and Apply.
 	Bindings []route.Binding
@@ -104,6 +106,10 @@ func (u *PolicyUpdate) Commit() (e *Error) {
 			u.b.log.Warn("policy has keys without effect", "policy", d.Name, "vhost", d.VHost, "ignored", ignored)
 		}
 	}
+	for _, q := range u.unordered {
+		u.b.log.Warn("a policy change ends the order per key", "queue", q.name, "vhost", q.vhost,
+			"fix", "set group-concurrency to 1")
+	}
 	return e
 }
 
@@ -118,6 +124,7 @@ func (u *PolicyUpdate) raiseClusterVersion() *Error {
 		{"a local retention", PolicyDef.NeedsFormat11, u.b.opt.Offloading.MayOffload},
 		{"delivery limits", PolicyDef.LimitsDeliveries, func() error { return u.b.enableWorkQueues(false) }},
 		{"deliver-early", PolicyDef.SetsEarlyDelivery, u.b.opt.EnableEarlyDelivery},
+		{queuekey.RequireGroupKey, setsRequireGroupKey, u.b.opt.EnableRequiredGroupKey},
 	} {
 		i := slices.IndexFunc(u.puts, feature.usedBy)
 		if i < 0 || feature.enable == nil {

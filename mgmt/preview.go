@@ -73,6 +73,7 @@ func (r *request) handleReviewed() error {
 	}
 	if err == nil {
 		r.offerUndo(before)
+		r.warn(api.WarningHeader, r.review.Warnings)
 	}
 	return err
 }
@@ -83,6 +84,7 @@ func (r *request) showPreview() error {
 	p.Lost, p.AtRisk, p.Omitted = r.review.Lost, r.review.AtRisk, omitted
 	p.Undo, _ = r.reviewedUndo()
 	p.Uncounted = r.review.Uncounted
+	p.Warnings = r.review.Warnings
 	p.Expired = r.review.Expired
 	p.Effects = make([]api.Effect, len(effects))
 	for i, e := range effects {

@@ -219,6 +219,7 @@ func (d *Dir) configure(o *broker.Options, src *source, marker dataformat.Marker
 	o.EnableQuotas = d.enableQuotas
 	o.EnableWorkQueues = d.enableWorkQueues
 	o.EnableEarlyDelivery = d.enableEarlyDelivery
+	o.EnableRequiredGroupKey = d.enableRequiredGroupKey
 	// A later format needs no call from the broker: Open and backups raise it, and the cluster version
 	// keeps older releases out in between.
 	if marker.Format < dataformat.StreamRecords {

@@ -91,6 +91,8 @@ type Settings struct {
 
 	// DeliverEarly replaces the broker's setting, unless it is nil.
 	DeliverEarly *bool
+	// RequireGroupKey makes a queue with groups refuse a publish without a key.
+	RequireGroupKey bool
 
 	strategy          string // dead-letter strategy as configured; see AtLeastOnce
 	ownOverflow       bool   // the overflow is an argument's, which no policy replaces

@@ -153,7 +153,7 @@ func (s *Settings) missingPrerequisite(key string, v table.Value) string {
 		if s.Type != Classic {
 			return "applies only to classic queues"
 		}
-	case deliveryRate, deliveryBurst, maxUnacked, groupBy, groupConcurrency:
+	case deliveryRate, deliveryBurst, maxUnacked, groupBy, groupConcurrency, queuekey.RequireGroupKey:
 		return s.whyWorkKeyIgnored(key)
 	case "expire-anywhere":
 		if on, _ := v.AsBool(); !on && s.Config.Grouped {

@@ -264,6 +264,10 @@ func (s Settings) With(definition table.Table) Settings {
 			s.DeliverEarly = &on
 		}
 	}
+	if v, ok := definition.Get(queuekey.RequireGroupKey); ok {
+		on, valid := v.AsBool()
+		s.RequireGroupKey = valid && on
+	}
 	s.Retry = s.Retry.with(definition, "")
 	if s.Type != Stream {
 		s.Limits = withLimits(s.Limits, definition, "")

@@ -123,7 +123,7 @@ func (s *Settings) whyWorkKeyIgnored(key string) string {
 		return "applies only to classic queues and quorum queues"
 	case key == groupBy && s.GroupBy == "":
 		return "the queue is from an earlier release, or was declared while the broker ignored it; declare a new one"
-	case key == groupConcurrency && s.GroupBy == "":
+	case (key == groupConcurrency || key == queuekey.RequireGroupKey) && s.GroupBy == "":
 		return "requires x-group-by"
 	case key == deliveryBurst && s.Limits.Rate == 0:
 		return "requires " + deliveryRate

@@ -86,6 +86,9 @@ func (gs *groups) check(ranks map[uint64][]uint64) error {
 	for _, g := range gs.spare {
 		memory += g.later.memory()
 	}
+	if waiting := len(slices.Collect(gs.waiting())); waiting != gs.nWaiting {
+		return fmt.Errorf("%d groups wait for a slot, counted %d", waiting, gs.nWaiting)
+	}
 	if count != len(gs.byKey) || len(ranks) > 0 || memory != gs.ranks {
 		return fmt.Errorf("%d of %d groups are in rings, %d are missing, and ranks take %d bytes, counted %d", count, len(gs.byKey), len(ranks), memory, gs.ranks)
 	}

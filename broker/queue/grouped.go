@@ -20,6 +20,14 @@ func (q *Queue) Groups() int {
 	return len(q.ready.groups.byKey)
 }
 
+// CountBlocked returns the number of groups whose ready messages wait for a slot, in constant time.
+func (q *Queue) CountBlocked() int {
+	if q.ready.groups == nil {
+		return 0
+	}
+	return q.ready.groups.nWaiting
+}
+
 // HasGroup reports whether Groups counts the group.
 func (q *Queue) HasGroup(group uint64) bool {
 	return q.ready.groups != nil && q.ready.groups.lookup(group) != nil

@@ -22,6 +22,7 @@ type groups struct {
 	turns       ring // the first one is served next
 	uncommitted ring // their next message waited for the journal at the position committed
 	blocked     ring
+	nWaiting    int // the groups in blocked that have a ready message
 	committed   uint64
 	unappended  bool // a message of uncommitted had no record yet, so it may turn out to be Early
 
@@ -45,6 +46,7 @@ type group struct {
 	held      uint32 // slots of unacked messages and of Queue.HoldGroup
 	retries   uint32 // slots of messages that wait for a retry
 	isBlocked bool
+	isWaiting bool // nWaiting counts it
 }
 
 const (
@@ -150,7 +152,9 @@ func (gs *groups) hasSlots(g *group, n int) bool {
 
 // update puts a changed group into its ring, or deletes it.
 func (gs *groups) update(g *group) {
-	switch blocked := g.ready == 0 || !gs.hasSlots(g, 1); {
+	full := !gs.hasSlots(g, 1)
+	gs.setWaiting(g, full && g.ready > 0)
+	switch blocked := full || g.ready == 0; {
 	case g.ready == 0 && g.held == 0 && g.retries == 0:
 		gs.delete(g)
 	case blocked == g.isBlocked && g.next != nil:
@@ -161,6 +165,16 @@ func (gs *groups) update(g *group) {
 		g.isBlocked = false
 		gs.turns.append(g)
 	}
+}
+
+func (gs *groups) setWaiting(g *group, waiting bool) {
+	if g.isWaiting {
+		gs.nWaiting--
+	}
+	if waiting {
+		gs.nWaiting++
+	}
+	g.isWaiting = waiting
 }
 
 func (gs *groups) delete(g *group) {
@@ -349,6 +363,7 @@ func (gs *groups) detach() *groups {
 	gs.turns.prepend(&gs.uncommitted)
 	gs.turns.prepend(&gs.blocked)
 	gs.byKey = map[uint64]*group{}
+	gs.nWaiting = 0
 	for g := range gs.turns.all {
 		if g.held > 0 {
 			kept := gs.ensure(g.key)

@@ -61,6 +61,9 @@ const (
 	EarlyDelivery = 16
 
 	ConsumerLimit = 17 // the vhost limit max-consumers
+
+	// RequiredGroupKey has the policy key require-group-key. As for EarlyDelivery, only a cluster waits.
+	RequiredGroupKey = ConsumerLimit
 )
 
 // These numbers mark the directory of a cluster node instead, whatever the format of its data.

@@ -345,6 +345,12 @@ var All = []*Key{
 		Policy: queues, Noun: "group concurrency: use a whole number from 1", Merge: LowerWins, Operator: Cap,
 		Format: dataformat.WorkQueues, Import: Unchecked,
 	},
+	{
+		Name: RequireGroupKey, Value: Switch, Feature: WorkQueue,
+		Help:   "Selects whether a queue with groups refuses a message without a key.",
+		Policy: queues, Noun: "require-group-key value: use true or false",
+		Format: dataformat.RequiredGroupKey, Import: Unchecked,
+	},
 
 	// The keys of RabbitMQ 4.3, which lacks the backoff and the jitter
 	{

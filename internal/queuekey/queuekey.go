@@ -151,6 +151,9 @@ const (
 	GroupByID         = "group-id"
 )
 
+// RequireGroupKey is the name of a policy key.
+const RequireGroupKey = "require-group-key"
+
 // Value is a type with its range.
 type Value struct {
 	Kind     Kind

@@ -661,7 +661,8 @@ func Decode(p []byte, v any) error { return jsonobject.Decode(p, v) }
 // Document reads a file that is a JSON object or empty. Its error gives the line, the column and the cause.
 func Document(p []byte) (map[string]any, error) { return jsonobject.Document(p) }
 
-// WarningHeader is the name of headers in the answer to an import that say what was skipped: each is a Go string literal.
+// WarningHeader is the name of headers that say what an import has skipped, or that hold Preview.Warnings.
+// Each is a Go string literal.
 const WarningHeader = "FireMQ-Warning"
 
 // NoteHeader is like WarningHeader, for remarks about objects that were imported.

@@ -33,6 +33,8 @@ type Preview struct {
 	Uncounted bool `json:"uncounted,omitempty"`
 	// Expired is the part of Lost that has expired while a consumer held it. max-lost omits it.
 	Expired int `json:"messages_expired,omitempty"`
+	// Warnings are sentences about harm other than loss. The action returns them in WarningHeader.
+	Warnings []string `json:"warnings,omitempty"`
 
 	// The response that the action would have.
 	Transfer *Transferred      `json:"transfer,omitempty"`

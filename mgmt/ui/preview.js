@@ -38,12 +38,13 @@ async function fetchPreview({ method, where, body, query }, signal) {
 }
 
 /** @param {Preview} preview @param {string[]} details */
-function describe({ messages_lost: lost, messages_at_risk: atRisk, effects, effects_omitted: omitted, uncounted, undo }, details = []) {
+function describe({ messages_lost: lost, messages_at_risk: atRisk, effects, effects_omitted: omitted, uncounted, undo, warnings }, details = []) {
   return [
     uncounted
       ? h("strong", { class: "problem" }, "An unknown number of messages can be lost.")
       : h("strong", { class: lost > 0 && "problem" }, `${lost > 0 ? plural(lost, "message") : "No messages"} will be lost.`),
     atRisk > 0 && h("p", { class: "problem" }, `${plural(atRisk, "more message")} can be lost later.`),
+    (warnings ?? []).map((text) => h("p", { class: "problem" }, text)),
     undo && h("p", {}, describeUndo(undo)),
     [...details, ...(effects ?? []).map((e) => e.description)].map((text) => h("p", {}, text)),
     omitted > 0 && h("p", {}, `${plural(omitted, "more object is", "more objects are")} affected.`),

@@ -43,6 +43,7 @@ export const POLICY_KEYS = {
   "delivery-burst": true,
   "max-unacked": true,
   "group-concurrency": true,
+  "require-group-key": false,
   "delayed-retry-type": true,
   "delayed-retry-min": true,
   "delayed-retry-max": true,

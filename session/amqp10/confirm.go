@@ -60,7 +60,7 @@ func (s *session) Confirm(seq uint64, _ bool) {
 func (s *session) Nack(seq uint64, e *broker.Error) {
 	reason := refusal(e)
 	state := rejected(reason)
-	if e.FullQueue != "" {
+	if e.FullQueue != "" && e.Kind == broker.ResourceError {
 		info := wire.Map{wire.Symbol("queue"), e.FullQueue, wire.Symbol("reason"), wire.Symbol("maxlen")}
 		text := reason.description + ": exceeded maximum length" // clients look for RabbitMQ's words
 		detailed := outcome(wire.DescRejected, wire.Composite(wire.DescError, reason.condition, text, info))

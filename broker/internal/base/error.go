@@ -28,7 +28,7 @@ type Error struct {
 	// Cause has details for the log, or is empty.
 	Cause string
 
-	// FullQueue is the name of the queue that refused a publish because of its length limit, or "".
+	// FullQueue is the name of the queue that refused a publish because of its limits, or "".
 	FullQueue string
 	// Partial says that other queues have accepted the refused publish.
 	Partial bool

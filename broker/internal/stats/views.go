@@ -43,9 +43,20 @@ type QueueCounts struct {
 	PagedOut      int
 	PagedOutBytes int64
 
+	// Only a queue with message groups has these.
+	Grouped       bool
+	BlockedGroups int // whose ready messages wait for a slot
+	Keyless       Keyless
+
 	// Only a quorum queue has these. Ready includes the first two.
 	ReadyHigh, ReadyReturned int
 	Publishers               int // open channels that have published to it
+}
+
+// Keyless counts the messages that have reached a queue with groups without a key, accepted or not.
+type Keyless struct {
+	Messages uint64
+	LastAt   int64 // Unix ms
 }
 
 // JournalBytes returns about how many bytes of message bodies the queue keeps in the journal. It is

@@ -73,6 +73,7 @@ var severities = map[string]string{
 	"federation-message-refused":         api.Warning,
 	"federation-upstream-missing":        api.Warning,
 	"group-blocked":                      api.Warning,
+	"group-key-missing":                  api.Warning,
 	"kafka-group-lagging":                api.Warning,
 	"kafka-groups-near-limit":            api.Warning,
 	"kafka-partition-offline":            api.Warning,

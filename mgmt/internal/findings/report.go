@@ -281,6 +281,7 @@ func (d *doctor) queue(q *broker.Queue, v *broker.QueueView) {
 		d.streamConsumers(q, found)
 		return
 	}
+	d.missingGroupKeys(v, found)
 	c, exchange := q.Condition()
 	if c.AtLeastOnce {
 		c.DeadLetters = broker.DeadLettersArrive // or they are retained, which is reported above

@@ -3,9 +3,11 @@ package findings
 import (
 	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/internal/queuekey"
 )
 
 // restrained reports the limit that keeps a backlog from its consumers. waits describes the backlog.
@@ -23,6 +25,26 @@ func (d *doctor) restrained(q *broker.Queue, v *broker.QueueView, by queue.Restr
 	case queue.ByGroups:
 		d.blockedGroups(q, v, waits, found)
 	}
+}
+
+// missingGroupKeys reports recent messages without a key, unless a policy says that they are intended.
+func (d *doctor) missingGroupKeys(v *broker.QueueView, found reporter) {
+	const recent = time.Hour
+	age := d.since(v.Keyless.LastAt)
+	setting, _ := v.Definition.Get(queuekey.RequireGroupKey)
+	required, isSet := setting.AsBool()
+	if v.Keyless.Messages == 0 || age > recent || isSet && !required {
+		return
+	}
+	result := "Such messages have no order."
+	if required {
+		result = "The queue refuses such a publish."
+	}
+	cause := fmt.Sprintf("%s had no key in %q since the broker started, the last %s ago. %s",
+		count(int(v.Keyless.Messages), "message", "messages"), v.GroupBy, lasted(age), result)
+	found("group-key-missing", "Messages arrive without a group key.", cause,
+		"Make publishers send the key; header names are case-sensitive. Set require-group-key to true to refuse such messages, or to false if they are intended.",
+		policiesPage)
 }
 
 func (d *doctor) blockedGroups(q *broker.Queue, v *broker.QueueView, waits string, found reporter) {

@@ -18,7 +18,8 @@ type queueRow struct {
 	pagedOut, pagedOutBytes                             int64
 	publish, duplicate, get, getNoAck, getEmpty         uint64
 	deliver, deliverNoAck, redeliver, ack               uint64
-	advancing, stalled, poisoned                        bool
+	blockedGroups, keyless                              int64
+	advancing, stalled, poisoned, grouped               bool
 	age                                                 time.Duration // since when the oldest ready message waits
 	head                                                float64       // property timestamp of the first ready message, NaN without one
 	stream                                              *broker.StreamCounts
@@ -35,6 +36,7 @@ func rowOf(q *broker.Queue, now int64) (queueRow, broker.QueueMemory) {
 		deliver: c.Stats.Deliver, deliverNoAck: c.Stats.DeliverNoAck, redeliver: c.Stats.Redeliver, ack: c.Stats.Ack,
 		pagedOut: int64(c.PagedOut), pagedOutBytes: c.PagedOutBytes, journalBytes: c.JournalBytes(), dropped: int64(c.Dropped), retries: int64(c.Retries),
 	}
+	r.grouped, r.blockedGroups, r.keyless = c.Grouped, int64(c.BlockedGroups), int64(c.Keyless.Messages)
 	r.head, r.stream, r.queue = math.NaN(), c.Stream, q
 	var h broker.Head
 	if c.Ready > 0 {
@@ -114,6 +116,12 @@ var ownQueueFamilies = []queueFamily{
 	{"", "firemq_queue_messages_acked_total", "counter", "Messages acknowledged by consumers", func(q *queueRow) int64 { return int64(q.ack) }},
 	{"", "firemq_queue_delivery_limit_drops_total", "counter", "Messages that exceeded the delivery limit and reached no dead-letter queue", func(q *queueRow) int64 { return q.dropped }},
 	{"", "firemq_queue_messages_deduplicated_total", "counter", "Duplicate messages dropped", func(q *queueRow) int64 { return int64(q.duplicate) }},
+}
+
+// groupFamilies are like ownQueueFamilies, but only queues with message groups have them.
+var groupFamilies = []queueFamily{
+	{"", "firemq_queue_groups_blocked", "gauge", "Message groups whose ready messages wait for a slot", func(q *queueRow) int64 { return q.blockedGroups }},
+	{"", "firemq_queue_messages_without_group_key_total", "counter", "Messages that arrived without a group key, accepted or refused", func(q *queueRow) int64 { return q.keyless }},
 }
 
 // queueSums are those of the queues that a scrape does not show one by one.

@@ -41,6 +41,14 @@ func (s *Source) writeQueueSeries(e *exposition, g *Registry) {
 			e.int(f.name, e.labels.of(i), f.value(&rows[i]))
 		}
 	}
+	for _, f := range groupFamilies {
+		e.family(f.name, f.kind, f.help)
+		for _, i := range shown {
+			if rows[i].grouped {
+				e.int(f.name, e.labels.of(i), f.value(&rows[i]))
+			}
+		}
+	}
 	const age = "firemq_queue_oldest_message_age_seconds"
 	e.family(age, "gauge", "Age of the oldest ready message, or 0 for an empty queue")
 	for _, i := range shown {

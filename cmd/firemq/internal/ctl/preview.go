@@ -51,6 +51,9 @@ func (x *ctl) destroy(call ops.Call, said string, args ...any) error {
 	if err != nil {
 		return err
 	}
+	for _, text := range api.Warnings(header.Values(api.WarningHeader)) {
+		fmt.Fprintln(x.t.err, "warning:", printable(text))
+	}
 	lost, err := strconv.Atoi(header.Get(api.LostHeader))
 	if err == nil && x.asJSON {
 		return x.printJSON(map[string]any{"result": fmt.Sprintf(said, args...), "messages_lost": lost})
@@ -139,6 +142,9 @@ func formatPreview(p *api.Preview) string {
 	}
 	if p.AtRisk > 0 {
 		fmt.Fprintln(&b, count(p.AtRisk, "more message"), "can be lost later.")
+	}
+	for _, text := range p.Warnings {
+		fmt.Fprintln(&b, "warning:", printable(text))
 	}
 	if p.Undo != nil {
 		fmt.Fprintln(&b, console.DescribeUndo(p.Undo))
