@@ -28,6 +28,7 @@ const (
 	longKey // see admitToGroup
 	manyGroups
 	manyVHostGroups
+	missingKey
 )
 
 // keysOf gives the keys of a run by what by names.

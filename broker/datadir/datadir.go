@@ -220,6 +220,7 @@ func (d *Dir) configure(o *broker.Options, src *source, marker dataformat.Marker
 	o.EnableConsumerLimit = d.enableConsumerLimit
 	o.EnableWorkQueues = d.enableWorkQueues
 	o.EnableEarlyDelivery = d.enableEarlyDelivery
+	o.EnableRequiredGroupKey = d.enableRequiredGroupKey
 	// A later format needs no call from the broker: Open and backups raise it, and the cluster version
 	// keeps older releases out in between.
 	if marker.Format < dataformat.StreamRecords {
