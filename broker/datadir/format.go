@@ -72,7 +72,7 @@ func (d *Dir) enableWorkQueues(groups bool) error {
 
 func (d *Dir) enableEarlyDelivery() error { return d.requestFormat(dataformat.EarlyDelivery) }
 
-func (d *Dir) enableRequiredGroupKey() error { return d.requestFormat(dataformat.RequiredGroupKey) }
+func (d *Dir) enableRequiredGroupKey() error { return d.enableFormat(dataformat.RequiredGroupKey) }
 
 func (d *Dir) enableFormat(format int) error {
 	if err := d.requestFormat(format); err != nil {

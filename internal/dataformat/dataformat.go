@@ -60,10 +60,8 @@ const (
 	// it, and no directory has this number.
 	EarlyDelivery = 16
 
-	ConsumerLimit = 17 // the vhost limit max-consumers
-
-	// RequiredGroupKey has the policy key require-group-key. As for EarlyDelivery, only a cluster waits.
-	RequiredGroupKey = ConsumerLimit
+	ConsumerLimit    = 17 // the vhost limit max-consumers
+	RequiredGroupKey = 17 // the policy key require-group-key, whose journal record earlier releases refuse
 )
 
 // These numbers mark the directory of a cluster node instead, whatever the format of its data.

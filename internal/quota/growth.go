@@ -55,8 +55,20 @@ func (e *GrowthError) Error() string {
 	switch {
 	case e.Copies > 1 && e.Loop != "":
 		return fmt.Sprintf("the loop %s copies the message to %d queues in each round, and %s", e.Loop, e.Copies, e.Reason)
+	case e.Loop != "":
+		return fmt.Sprintf("the message would grow in the loop %s, and %s", e.Loop, e.Reason)
 	case e.Copies > 1:
 		return fmt.Sprintf("the message would be copied to %d queues, and %s", e.Copies, e.Reason)
 	}
 	return e.Reason
+}
+
+// PublishesForBroker replaces Admit for a message that no client waits for, such as a will. That message
+// then waits for AdmitTo only if the vhost must not grow.
+func (c *Client) PublishesForBroker() {
+	stopped := !c.FullVHost().AllowsGrowth()
+	if stopped {
+		c.Refresh()
+	}
+	c.probing.Store(stopped)
 }

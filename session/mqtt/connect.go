@@ -299,7 +299,7 @@ func (s *client) Leaving() {
 		s.Log(slog.LevelWarn, "will not published", "error", err)
 		state.will = nil
 	} else if state.willDelay() == 0 {
-		s.vhost.publishWill(state, s.Channel)
+		s.vhost.publishWill(state, s.Conn, s.Channel)
 	}
 }
 

@@ -198,7 +198,7 @@ func (v *vhost) publishOfflineWill(s *sessionState) error {
 	err := v.administer(func(c *broker.Conn) {
 		var ch *broker.Channel
 		if ch, refusal = c.Open(1, unconfirmed{}); refusal == nil {
-			v.publishWill(s, ch)
+			v.publishWill(s, c, ch)
 		}
 	})
 	if refusal != nil { // no memory for a channel
@@ -208,13 +208,14 @@ func (v *vhost) publishOfflineWill(s *sessionState) error {
 }
 
 // publishWill needs v.mu only if the session has no owner.
-func (v *vhost) publishWill(s *sessionState, ch *broker.Channel) {
+func (v *vhost) publishWill(s *sessionState, c *broker.Conn, ch *broker.Channel) {
 	p := s.will.publish()
 	s.will = nil
 	var err error
 	if p.Retain {
 		err = v.retain(p, s.id)
 	}
+	c.Limits().PublishesForBroker()
 	e := ch.Publish(new(v.hub.newPublish(ch, p, s.origin())))
 	if err = errors.Join(err, endpoint.Err(e)); err != nil {
 		v.hub.opt.Log.Warn("cannot publish or retain a will", "client_id", s.shortID, "vhost", v.name, "error", err)

@@ -33,3 +33,20 @@ func (s *session) fillConsumerLimit(vhost string) {
 	s.publish("q", "first", "second")
 	s.ctl("set-vhost-limit --vhost " + vhost + " max-consumers 2")
 }
+
+func TestRequiredGroupKeyFixtureOpensWhole(t *testing.T) {
+	if os.Getenv("FIREMQ_WRITE_FIXTURES") == "17" {
+		writeSavedAndLogged(t, "format17-keys", func(s *session, part string) {
+			s.declare(part, nil)
+			s.publish(part, "first", "second")
+			s.ctl("set-policy " + part + " " + part + ` {"require-group-key":true}`)
+		})
+	}
+	data := fixture(t, "format17-keys")
+	mentions(t, marker(t, data), `"format":17`)
+	s := openSession(t, data, "--no-expiry")
+	for _, part := range []string{"saved", "logged"} {
+		mentions(t, s.get("/policies/%2F/"+part), `"require-group-key":true`)
+		s.expect(part, "first", "second")
+	}
+}

@@ -72,8 +72,10 @@ func (r rig) declare(name string, args amqp.Table) {
 
 var asStream = amqp.Table{"x-queue-type": "stream"}
 
-func (r rig) length(name string) int {
-	conn, ch := r.dial("")
+func (r rig) length(name string) int { return r.lengthIn("", name) }
+
+func (r rig) lengthIn(vhost, name string) int {
+	conn, ch := r.dial(vhost)
 	defer conn.Close()
 	return must.Get(ch.QueueDeclarePassive(name, true, false, false, false, nil))(r.t).Messages
 }
@@ -85,9 +87,10 @@ type limitUsage struct {
 }
 
 type vhostUsage struct {
-	Stored   int64 `json:"stored_bytes"`
-	Messages int64
-	Limits   []limitUsage
+	Stored      int64 `json:"stored_bytes"`
+	Messages    int64
+	Connections int
+	Limits      []limitUsage
 }
 
 func (r rig) usage() (u vhostUsage) {
@@ -151,4 +154,10 @@ func (r rig) finish(name string, floods ...*flood) (confirms int64) {
 		confirms += f.confirms.Load()
 	}
 	return confirms
+}
+
+func (r rig) consumers() int {
+	var list []struct{}
+	r.API.Get(r.t, "/api/consumers/%2F", &list)
+	return len(list)
 }

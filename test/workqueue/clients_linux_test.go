@@ -1,18 +1,13 @@
 package workqueue
 
 import (
-	"bufio"
-	"bytes"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
-	"github.com/firemq/firemq/internal/harness"
 	"github.com/firemq/firemq/internal/must"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
@@ -35,9 +30,9 @@ func TestInteropClientsKeepOrderAcrossFailover(t *testing.T) {
 	// Celery cannot remove its temporary directory, because the test kills it.
 	environment := []string{"AMQP_URL=" + node.AMQPURL, "GATE=" + gate, "C_FORCE_ROOT=1", "TMPDIR=" + t.TempDir()}
 	lines := map[string]<-chan string{
-		"pika":   startProgram(t, environment, python, "workers.py", "pika"),
-		"celery": startProgram(t, environment, python, "workers.py", "celery"),
-		"jms":    startProgram(t, environment, "java", "-XX:TieredStopAtLevel=1", "-cp", jars+"/*", "Workers.java"),
+		"pika":   brokertest.StartProgram(t, environment, python, "workers.py", "pika"),
+		"celery": brokertest.StartProgram(t, environment, python, "workers.py", "celery"),
+		"jms":    brokertest.StartProgram(t, environment, "java", "-XX:TieredStopAtLevel=1", "-cp", jars+"/*", "Workers.java"),
 		"go":     startGoWorkers(t, node, gate),
 	}
 	seen := map[string]progress{"pika": {}, "celery": {}, "jms": {}, "go": {}}
@@ -58,28 +53,6 @@ func TestInteropClientsKeepOrderAcrossFailover(t *testing.T) {
 	cluster.Without(leader).Leader(t)
 	must.Succeed(t, os.WriteFile(gate, nil, 0o600))
 	awaitAll(perKey)
-}
-
-func startProgram(t *testing.T, environment []string, args ...string) <-chan string {
-	var log bytes.Buffer
-	cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
-	cmd.Env, cmd.Stderr, cmd.SysProcAttr = append(os.Environ(), environment...), &log, harness.DieWithParent(syscall.SIGKILL)
-	cmd.WaitDelay = time.Second
-	output := bufio.NewScanner(must.Get(cmd.StdoutPipe())(t))
-	must.Succeed(t, cmd.Start())
-	t.Cleanup(func() {
-		cmd.Wait()
-		if t.Failed() {
-			t.Logf("%s:\n%.3000s", args, &log)
-		}
-	})
-	lines := make(chan string, 10*keyCount*perKey)
-	go func() {
-		for output.Scan() {
-			lines <- output.Text()
-		}
-	}()
-	return lines
 }
 
 func startGoWorkers(t *testing.T, node *brokertest.Broker, gate string) <-chan string {

@@ -20,7 +20,7 @@ func TestInteropPahoWorkerKeepsItsSlot(t *testing.T) {
 			b, gates := startForSubscribers(t), t.TempDir()
 			declare(t, b, sharedQueue, byTopic)
 			environment := []string{"AMQP_URL=" + b.AMQPURL, "MQTT_ADDRESS=" + b.Addr("mqtt"), "GATES=" + gates}
-			lines := startProgram(t, environment, python, "mqttworker.py", publisher)
+			lines := brokertest.StartProgram(t, environment, python, "mqttworker.py", publisher)
 			for i := range jobs {
 				job := must.Receive(t, lines)
 				var s queueState

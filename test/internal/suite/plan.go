@@ -96,6 +96,7 @@ var rules = []rule{
 	{"clients", "test/stream", "InteropJavaClient"},
 	{"clients", "test/kafka", "InteropClients"},
 	{"clients", "test/workqueue", "InteropTutorial"},
+	{"clients", "test/quota", "Interop*"},
 
 	{"sdks", "test/compat", "Python* TypeScript* Documents"},
 	{"sdks", "test/conformance", "Go InteropPython TypeScript* BrokenDrivers Usage"},

@@ -1,0 +1,209 @@
+package quota
+
+import (
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/eclipse/paho.golang/packets"
+	"github.com/eclipse/paho.golang/paho"
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/quota"
+)
+
+// awaitFinding waits for a finding whose cause has the text. The vhost must stay within its reserve.
+func (r rig) awaitFinding(code, text string) {
+	r.t.Helper()
+	must.Eventually(r.t, "the finding "+code, func() bool {
+		r.expectWithinReserve()
+		var report struct {
+			Findings []struct{ Code, Cause string }
+		}
+		r.API.Get(r.t, "/api/health/report", &report)
+		for _, f := range report.Findings {
+			if f.Code == code && strings.Contains(f.Cause, text) {
+				return true
+			}
+		}
+		return false
+	})
+}
+
+func (r rig) expectWithinReserve() {
+	r.t.Helper()
+	if stored := r.usage().Stored; stored > limit+quota.Reserve(limit) {
+		r.t.Fatalf("the vhost stores %d bytes", stored)
+	}
+}
+
+func (r rig) bind(ch *amqp.Channel, exchange string, queues ...string) {
+	for _, name := range queues {
+		must.Succeed(r.t, ch.QueueBind(name, "", exchange, false, nil))
+	}
+}
+
+// rejectUntil rejects the messages of queues, and acknowledges and counts them once fixed is set.
+func (r rig) rejectUntil(fixed *atomic.Bool, queues ...string) (acked *atomic.Int64) {
+	acked = new(atomic.Int64)
+	for _, name := range queues {
+		_, ch := r.dial("")
+		must.Succeed(r.t, ch.Qos(100, 0, false))
+		deliveries := must.Get(ch.Consume(name, "", false, false, false, false, nil))(r.t)
+		go func() {
+			for d := range deliveries {
+				if !fixed.Load() {
+					d.Reject(false)
+				} else if d.Ack(false) == nil {
+					acked.Add(1)
+				}
+			}
+		}()
+	}
+	return acked
+}
+
+func deadLettersTo(queue string) amqp.Table {
+	return amqp.Table{"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}
+}
+
+func TestRetryLoopStaysWithinTheReserve(t *testing.T) {
+	for name, retry := range map[string]amqp.Table{
+		"TTL":     {"x-message-ttl": 20, "x-dead-letter-exchange": "amq.fanout"},
+		"refusal": {"x-max-length": 0, "x-overflow": "reject-publish-dlx", "x-dead-letter-exchange": "amq.fanout"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := start(t, 1)
+			r.setLimit(quota.MaxBytes, limit)
+			r.declare("a", deadLettersTo("retry"))
+			r.declare("b", deadLettersTo("retry"))
+			r.declare("retry", retry)
+			_, ch := r.dial("")
+			r.bind(ch, "amq.fanout", "a", "b")
+			var fixed atomic.Bool
+			acked := r.rejectUntil(&fixed, "a", "b")
+			must.Succeed(t, confirmed(ch, "amq.fanout", "", nil)(make([]byte, 100_000)))
+			r.awaitFinding("dead-letters-retained", "'retry' -> '")
+			r.expectContained(0, 0)
+
+			fixed.Store(true)
+			kept := r.usage().Messages
+			r.setLimit(quota.MaxBytes, -1)
+			must.Eventually(t, "an empty vhost", func() bool { return r.usage().Messages == 0 && acked.Load() >= kept })
+		})
+	}
+}
+
+// The x-death headers of these small messages use the reserve up.
+func TestRetriesOfAFullVHostFinish(t *testing.T) {
+	const messages = 10_000
+	r := start(t, 1)
+	r.declare("work", deadLettersTo("wait"))
+	wait := deadLettersTo("work")
+	wait["x-message-ttl"] = 20
+	r.declare("wait", wait)
+	r.publishMany("", "work", messages, nil)
+	r.setLimit(quota.MaxBytes, int(r.usage().Stored))
+	var fixed atomic.Bool
+	before := r.usage().Stored
+	acked := r.rejectUntil(&fixed, "work")
+	must.Eventually(t, "a used reserve", func() bool { return r.usage().Stored > before+quota.Reserve(before)/2 })
+	fixed.Store(true)
+	must.Eventually(t, "all messages", func() bool { return acked.Load() == messages })
+}
+
+// publishMany publishes messages of 100 bytes, and waits until they are stored.
+func (r rig) publishMany(exchange, key string, count int, headers amqp.Table) {
+	_, ch := r.dial("")
+	for range count - 1 {
+		must.Succeed(r.t, ch.Publish(exchange, key, false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Headers: headers, Body: make([]byte, 100)}))
+	}
+	must.Succeed(r.t, confirmed(ch, exchange, key, headers)(make([]byte, 100)))
+}
+
+func TestDueMessagesWaitForTheirConsumers(t *testing.T) {
+	const messages = 10
+	r := start(t, 1)
+	r.setLimit(quota.MaxBytes, limit)
+	_, ch := r.dial("")
+	args := amqp.Table{"x-delayed-type": "fanout", "x-delayed-routing": "when-due"}
+	must.Succeed(t, ch.ExchangeDeclare("later", "x-delayed-message", true, false, false, false, args))
+	var queues []string
+	for i := range 8 {
+		queues = append(queues, fmt.Sprint("q", i))
+		r.declare(queues[i], nil)
+	}
+	r.bind(ch, "later", queues...)
+	r.setLimit(quota.MaxBytes, -1)
+	for range messages {
+		must.Succeed(t, confirmed(ch, "later", "", amqp.Table{"x-delay": 2000})(make([]byte, 100_000)))
+	}
+	r.setLimit(quota.MaxBytes, limit)
+	r.awaitFinding("delayed-messages-blocked", "copied to 8 queues")
+	var fixed atomic.Bool
+	fixed.Store(true)
+	acked := r.rejectUntil(&fixed, queues...)
+	must.Eventually(t, "all copies", func() bool { return acked.Load() == int64(messages*len(queues)) })
+}
+
+func TestFirehoseStopsInAFullVHost(t *testing.T) {
+	r := start(t, 1)
+	r.declare("q", nil)
+	r.declare("trace", nil)
+	_, ch := r.dial("")
+	must.Succeed(t, ch.QueueBind("trace", "deliver.#", "amq.rabbitmq.trace", false, nil))
+	must.Succeed(t, r.amqpPublisher("q")(make([]byte, 100_000)))
+	r.setLimit(quota.MaxBytes, limit)
+	r.API.Call(t, "PUT", "/api/vhosts/%2F", `{"tracing":true}`)
+	deliveries := must.Get(ch.Consume("q", "", false, false, false, false, nil))(t)
+	for range 100 {
+		must.Succeed(t, must.Receive(t, deliveries).Reject(true))
+	}
+	r.expectWithinReserve()
+	if copies := r.length("trace"); copies < limit/100_000-1 {
+		t.Errorf("the firehose has only %d copies", copies)
+	}
+}
+
+func TestPassingMessagesLeaveTheSizeOfWaitingOnes(t *testing.T) {
+	header := func(size int) amqp.Table { return amqp.Table{"trace": strings.Repeat("x", size)} }
+	for _, c := range []struct{ waitingHeader, passingHeader, passing int }{{0, 2000, 2000}, {10_000, 0, 20_000}} {
+		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
+			r := start(t, 1)
+			r.setLimit(quota.MaxBytes, 100<<20)
+			r.declare("q", nil)
+			waiting := header(c.waitingHeader)
+			waiting["x-delay"] = delayOfADay["x-delay"]
+			r.publishMany("", "q", 2000, waiting)
+			before := r.usage()
+			var fixed atomic.Bool
+			fixed.Store(true)
+			r.rejectUntil(&fixed, "q")
+			r.publishMany("", "q", c.passing, header(c.passingHeader))
+			must.Eventually(t, "the acks", func() bool { return r.usage().Messages == before.Messages })
+			if after := r.usage(); after.Stored != before.Stored || after.Limits[0].Used != before.Stored {
+				t.Errorf("the waiting messages took %d bytes, and now %+v", before.Stored, after)
+			}
+		})
+	}
+}
+
+func TestWillsWaitBeyondHalfOfTheReserve(t *testing.T) {
+	const wills, size = 100, 60_000
+	r := start(t, 1)
+	r.declare("wills", nil)
+	r.setLimit(quota.MaxBytes, limit)
+	for i := range wills {
+		socket := r.socket("mqtt")
+		c := paho.NewClient(paho.ClientConfig{Conn: packets.NewThreadSafeConn(socket), PacketTimeout: must.Timeout})
+		will := &paho.WillMessage{Topic: "wills", QoS: 1, Payload: make([]byte, size)}
+		must.Get(c.Connect(t.Context(), &paho.Connect{ClientID: fmt.Sprint(i), CleanStart: true, WillMessage: will}))(t)
+		socket.Close()
+		must.Eventually(t, "the end of the connection", func() bool { return r.usage().Connections == 0 })
+	}
+	r.expectWithinReserve()
+	r.setLimit(quota.MaxBytes, -1)
+	must.Eventually(t, "all wills", func() bool { return r.usage().Messages == wills })
+}
