@@ -66,9 +66,10 @@ func (e *GrowthError) Error() string {
 // PublishesForBroker replaces Admit for a message that no client waits for, such as a will. That message
 // then waits for AdmitTo only if the vhost must not grow.
 func (c *Client) PublishesForBroker() {
-	stopped := !c.FullVHost().AllowsGrowth()
-	if stopped {
+	s := c.FullVHost()
+	if s != nil {
 		c.Refresh()
+		c.onReserve.Store(true)
 	}
-	c.probing.Store(stopped)
+	c.probing.Store(!s.AllowsGrowth())
 }
