@@ -150,7 +150,7 @@ func (z *coalescer) read(t *gnetTCP) int {
 	}
 	n, err := rawIO(unix.SYS_READ, t.fd, z.buffer)
 	if err != nil && err != unix.EAGAIN && err != unix.EINTR {
-		t.Abort(os.NewSyscallError("read", err))
+		t.endInput(os.NewSyscallError("read", err))
 	}
 	return n
 }

@@ -50,6 +50,8 @@ type transport interface {
 	// sever makes every later system call of ours on the socket fail. True passes busy to the
 	// caller, from the write poller. By the reader.
 	sever() (holder bool)
+	// peerClosed reports whether the peer's end follows the unread input, if the system tells.
+	peerClosed() bool
 	// These implement AllowWait, CanWait and Wait. By the reader.
 	allowWait()
 	canWait() bool
@@ -69,6 +71,7 @@ type Conn struct {
 	index         int       // in srv.conns, -1 when not in it; guarded by srv.mu
 
 	ticket atomic.Pointer[admission.Ticket] // nil after EndAdmission
+	keeper atomic.Pointer[keeper]           // nil before KeepInput
 
 	// Written before the session exists, then immutable.
 	handshakeCost time.Duration // see Options.ShortLived
@@ -161,12 +164,18 @@ func (c *Conn) feed(b []byte) {
 		c.received.Add(uint64(len(b)))
 		c.reads.Add(1)
 	}
+	if k := c.keeper.Load(); k == nil || !k.keep(b) {
+		c.deliver(b)
+	}
+	c.endTurn(began)
+}
+
+func (c *Conn) deliver(b []byte) {
 	if c.decoding == nil {
 		c.consume(b)
 	} else {
 		c.decoding.receive(b)
 	}
-	c.endTurn(began)
 }
 
 // consume gives input to the session, in place. What it leaves of it is carried over, and
@@ -273,7 +282,7 @@ func (c *Conn) Do(f func()) {
 
 // post is Do with ctl held.
 func (c *Conn) post(f func()) {
-	if c.gone {
+	if c.gone && !c.draining() {
 		return
 	}
 	c.tasks = append(c.tasks, f)
@@ -299,6 +308,9 @@ func (c *Conn) runTasks() {
 	}
 	waited := c.endTurn(began)
 	c.slow.Store(time.Since(start)-waited >= slowTurn)
+	if k := c.keeper.Load(); k != nil {
+		k.finishIfDrained()
+	}
 }
 
 func (c *Conn) runTask(f func()) {
@@ -376,6 +388,9 @@ func (c *Conn) setRate() {
 	if c.decoding != nil {
 		r = c.decoding.socketRate(r)
 	}
+	if k := c.keeper.Load(); k != nil {
+		r = k.socketRate(r)
+	}
 	if r != c.rate && !c.gone {
 		c.rate = r
 		c.tr.limit(r)
@@ -388,8 +403,8 @@ func (c *Conn) setRate() {
 // from now on is dropped, and OnTick is not called any more. A peer that closes its side first ends
 // the connection at once. Any goroutine, outbox not locked.
 func (c *Conn) CloseAfterFlush() {
-	c.closing.Store(true)
 	c.ctl.Lock()
+	c.stopInput()
 	if c.linger != 0 || c.gone {
 		c.ctl.Unlock()
 		return
@@ -414,7 +429,7 @@ func (c *Conn) Abort(err error) {
 
 // abort is Abort with ctl held.
 func (c *Conn) abort(err error) {
-	c.closing.Store(true)
+	c.stopInput()
 	if c.gone || c.aborted {
 		return
 	}
@@ -422,8 +437,20 @@ func (c *Conn) abort(err error) {
 	c.tr.close()
 }
 
+// stopInput ends the calls of OnData. ctl held.
+func (c *Conn) stopInput() {
+	c.closing.Store(true)
+	if c.draining() {
+		c.post(func() {}) // for finishIfDrained
+	}
+}
+
 // end is the reader's last act on the connection; after it the transport closes the socket.
-func (c *Conn) end(err error) { c.finish(c.disconnect(err)) }
+func (c *Conn) end(err error) {
+	if !c.beginDrain(err) {
+		c.finish(c.disconnect(err))
+	}
+}
 
 // disconnect ends all use of the socket, and returns the error for finish.
 func (c *Conn) disconnect(err error) error {

@@ -347,7 +347,9 @@ func (c *Conn) pump(s step, budget int) {
 		}
 		if err != nil {
 			c.dropOutbox(true)
-			c.Abort(err)
+			if !c.hangUp(err) {
+				c.Abort(err)
+			}
 			return
 		}
 	}

@@ -8,16 +8,14 @@ import (
 	"net"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/firemq/firemq/pool"
 )
 
 const (
-	relayPause  = 1 << 31          // the relay's reason for Conn.Pause
-	relayBuffer = 128 << 10        // bytes from the client at which reading pauses
-	relayIdle   = 512              // bytes of the buffer in which an idle relay waits
-	relayLinger = 30 * time.Second // for the last bytes of a client that has disconnected
+	relayPause  = 1 << 31   // the relay's reason for Conn.Pause
+	relayBuffer = 128 << 10 // bytes from the client at which reading pauses
+	relayIdle   = 512       // bytes of the buffer in which an idle relay waits
 )
 
 // Route finds the destination of a client: a connection to another node, or a local Handler. It may
@@ -32,6 +30,7 @@ var ErrDetached = errors.New("the relay's destination is detached")
 // both directions. An idle one has a single goroutine, which waits for the destination.
 func Relay(c *Conn, route Route) Session {
 	r := &relay{conn: c, drained: make(chan struct{}, 1)}
+	r.drain.relay = r
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	c.Ticket().Busy() // a client that waits for a leader is not slow
 	c.srv.readers.Go(func() {
@@ -58,6 +57,7 @@ type relay struct {
 	cancel  context.CancelFunc
 	local   atomic.Pointer[Session]
 	drained chan struct{} // holds one token
+	drain   relayDrain
 
 	mu      sync.Mutex    // guards the remaining fields
 	pending *bytes.Buffer // from the client; nil while there is nothing
@@ -77,8 +77,11 @@ func (r *relay) OnData(b []byte) (n, want int) {
 		r.pending = relayBuffers.Get().(*bytes.Buffer)
 	}
 	r.pending.Write(b)
-	if r.pending.Len() >= relayBuffer {
+	if r.pending.Len() >= relayBuffer && !r.drain.closed {
 		r.conn.Pause(relayPause)
+		if r.upload != nil {
+			r.conn.KeepInput(&r.drain)
+		}
 	}
 	r.startUpload()
 	return len(b), 0
@@ -154,11 +157,7 @@ func (r *relay) forward(upstream net.Conn) {
 		r.mu.Lock()
 		r.startUpload() // for the end of the stream
 		r.mu.Unlock()
-		select {
-		case <-ended:
-		case <-r.conn.srv.accepting:
-		case <-time.After(relayLinger):
-		}
+		r.drain.linger(ended)
 		upstream.Close()
 	})
 	r.copyDown(upstream)
@@ -185,15 +184,27 @@ func (r *relay) copyUp(upstream net.Conn) {
 			if half, ok := upstream.(interface{ CloseWrite() error }); ok && last {
 				half.CloseWrite()
 			}
+			r.drain.finished.Store(last)
 			return
 		}
-		_, err := upstream.Write(b.Bytes())
+		var err error
+		for b.Len() > 0 && err == nil {
+			_, err = upstream.Write(b.Next(r.writeSize()))
+			r.drain.moved.Store(true)
+		}
 		b.Reset()
 		relayBuffers.Put(b)
 		if err != nil {
 			return // copyDown ends the connection, after the upstream's last bytes
 		}
 	}
+}
+
+func (r *relay) writeSize() int {
+	if r.ctx.Err() != nil {
+		return relayStep
+	}
+	return math.MaxInt
 }
 
 func (r *relay) copyDown(upstream net.Conn) {
@@ -206,6 +217,8 @@ func (r *relay) copyDown(upstream net.Conn) {
 			c.Put(append(c.Tail(n), buf.B[:n]...))
 			c.Unlock()
 			c.Flush()
+		} else if n > 0 {
+			r.drain.answered.Store(true)
 		}
 		if err != nil {
 			if err != ErrDetached {

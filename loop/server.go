@@ -79,6 +79,8 @@ type Server struct {
 	gate     *admission.Gate // immutable
 	rejected atomic.Uint64
 
+	relayRest atomic.Int64 // see maxRelayRest
+
 	loops   []meter  // a meter for each event loop
 	streams [8]meter // of goroutine connections, which share them
 

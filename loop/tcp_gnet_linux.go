@@ -196,9 +196,9 @@ func (t *gnetTCP) readLittle() {
 	case n > 0:
 		t.feed(b.B[:n])
 	case err == nil:
-		t.Abort(io.EOF)
+		t.endInput(io.EOF)
 	case err != unix.EAGAIN && err != unix.EINTR:
-		t.Abort(os.NewSyscallError("read", err))
+		t.endInput(os.NewSyscallError("read", err))
 	}
 	t.careful(true)
 }

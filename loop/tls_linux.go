@@ -102,7 +102,7 @@ func (l *tlsLayer) decrypt(input []byte, receive func(t *gnetTCP, plain []byte))
 	l.input = nil
 	if err != os.ErrDeadlineExceeded {
 		l.send() // an alert
-		t.Abort(err)
+		t.endInput(err)
 	}
 }
 

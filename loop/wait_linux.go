@@ -102,6 +102,12 @@ func (t *gnetTCP) serveTasks() {
 }
 
 func (t *gnetTCP) closed(err error) {
+	if t.hangUp(err) {
+		t.readRest()
+	}
+	if t.beginDrain(err) {
+		return
+	}
 	err = t.disconnect(err) // gnet closes the socket next
 	switch {
 	case !t.mayWait:

@@ -264,6 +264,9 @@ func (t *webSocket) refuse(err error) {
 // closedByPeer answers the peer's close frame, or ends the connection if it is the answer to ours.
 func (t *webSocket) closedByPeer() error {
 	t.deaf = io.EOF
+	if k := t.keeper.Load(); k != nil && k.pending() && t.hangUp(io.EOF) {
+		return io.EOF // responding would end the session before its input
+	}
 	t.ctl.Lock()
 	t.heardBye = true
 	over := t.saidBye

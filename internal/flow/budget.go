@@ -65,6 +65,7 @@ type Budget struct {
 
 	objects, declared, declaredCap atomic.Int64
 	compression                    atomic.Int64 // see ReserveCompression
+	unstored                       atomic.Int64 // see CountUnstored
 
 	// held is all incomplete input. unannounced is the part that no admitted message covers.
 	held, unannounced, inputCap atomic.Int64

@@ -84,6 +84,13 @@ func (s *Stream) InputAge() (age time.Duration, known bool) {
 	return time.Since(s.received), !s.received.IsZero()
 }
 
+// Finished reports whether the peer has ended its data, whether or not that has been read.
+func (s *Stream) Finished() bool {
+	s.m.mu.Lock()
+	defer s.m.mu.Unlock()
+	return s.readErr == io.EOF
+}
+
 func (s *Stream) wakeReader() {
 	s.readable.Broadcast()
 	if s.resume != nil {

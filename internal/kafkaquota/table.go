@@ -172,6 +172,9 @@ func (c *Client) Delay(now int64) time.Duration {
 	return c.share.Delay(now)
 }
 
+// Applies reports whether Delay has selected a quota.
+func (c *Client) Applies() bool { return c.rate != nil }
+
 // Burst returns the bytes that the selected quota saves up, but no more than limit.
 func (c *Client) Burst(limit int) int {
 	if c.rate == nil {

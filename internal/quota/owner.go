@@ -38,6 +38,8 @@ type Owner struct {
 	mu        sync.Mutex // a leaf
 	waiting   map[*Client]*Space
 	scheduled bool
+
+	drains drains
 }
 
 // limits is immutable.

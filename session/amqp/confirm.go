@@ -15,6 +15,7 @@ func (ch *channel) confirmSelect(args []byte) {
 		return
 	}
 	ch.confirms = true
+	ch.s.peer.SetConfirms()
 	ch.bc.TrackPartial(ch.s.opt.Partial)
 	if !m.NoWait {
 		ch.reply(&amqp.ConfirmSelectOk{})

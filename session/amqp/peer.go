@@ -26,6 +26,25 @@ func (p *peer) Read(b []byte, _ int) (n, incomplete int) {
 	return n, incomplete
 }
 
+// Skip implements driver.Skipper.
+func (p *peer) Skip(b []byte) (size, messages int) {
+	s := p.s
+	if left := s.body.left; left > 0 {
+		if len(b) > left {
+			s.body.left = 0
+		}
+		return left + 1, 1
+	}
+	f, size, err := amqp.Next(b, s.frameMax+s.opt.FrameRoom)
+	if size == 0 && err != nil {
+		return len(b), 0
+	}
+	if id, _, _ := amqp.CutMethod(f.Payload); f.Type == amqp.FrameMethod && id == amqp.IDBasicPublish {
+		messages = 1
+	}
+	return size, messages
+}
+
 func (p *peer) Left() {
 	s := p.s
 	s.state, s.conn = closing, nil

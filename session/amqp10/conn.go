@@ -197,6 +197,27 @@ func (c *connection) classify(channel uint16, d wire.Descriptor, fields wire.Fie
 	return driver.Barrier
 }
 
+// Skip implements driver.Skipper.
+func (c *connection) Skip(b []byte) (size, messages int) {
+	if len(b) < wire.FrameHeaderSize {
+		return 0, 0
+	}
+	f, size, err := wire.NextFrame(b, c.maxFrameIn)
+	if err != nil {
+		return len(b), 0
+	}
+	if size > len(b) || len(f.Body) == 0 {
+		return size, 0
+	}
+	if d, fields, _, err := f.Performative(); err == nil && d == wire.DescTransfer {
+		var t wire.Transfer
+		if t.Decode(&fields); !t.More {
+			messages = 1
+		}
+	}
+	return size, messages
+}
+
 // framingError closes the connection after the frames that preceded the error.
 func (c *connection) framingError(err error) {
 	c.d.Fatal(func() {

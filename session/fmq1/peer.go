@@ -73,6 +73,20 @@ func (s *Session) classify(op wire.Op) driver.Class {
 	return driver.Barrier
 }
 
+// Skip implements driver.Skipper.
+func (p *peer) Skip(b []byte) (size, messages int) {
+	f, size, want, err := wire.Next(b, uint32(p.s.MaxMessage()))
+	switch {
+	case err != nil:
+		return len(b), 0
+	case size == 0:
+		return want, 0
+	case f.Op == wire.OpPublish:
+		messages = 1
+	}
+	return size, messages
+}
+
 // sink is the session as broker.Sink: called with the outbox locked, from any goroutine.
 type sink Session
 

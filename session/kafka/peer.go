@@ -18,6 +18,8 @@ func (p *peer) Read(b []byte, _ int) (int, int) { return p.s.read(b) }
 func (p *peer) Fail(e *broker.Error)            { p.s.fail(e.Text) }
 func (p *peer) Left()                           { p.s.state = closing }
 
+func (p *peer) OutputEnded() { p.s.endOutboxWait() }
+
 func (p *peer) EndTurn() {
 	if p.s.state == open {
 		p.s.commitProduced()

@@ -209,7 +209,7 @@ func (s *Session) classify(key kmsg.Key) driver.Class {
 	}
 	s.awaitProduced()
 	// One read can hold thousands of requests with large responses.
-	if !s.peer.Writable() && !s.conn.Rests() {
+	if !s.peer.Writable() && !s.conn.Rests() && !s.peer.Draining() {
 		s.wait()
 		s.draining = true
 	}
@@ -327,11 +327,13 @@ func (s *Session) OnTick(now int64) { s.peer.OnTick(now) }
 // OnDrained continues with the requests that waited for room in the outbox.
 func (s *Session) OnDrained() {
 	s.peer.OnDrained()
-	s.peer.Post(func() {
-		if s.draining {
-			s.endWait()
-		}
-	})
+	s.peer.Post(s.endOutboxWait)
+}
+
+func (s *Session) endOutboxWait() {
+	if s.draining {
+		s.endWait()
+	}
 }
 
 // OnClose releases the connection. The protocol has no close handshake.

@@ -90,7 +90,8 @@ func (s *Session) awaitTurn(start []byte, size int) (waits bool) {
 // decideTurn returns how long the next Produce request still waits.
 func (s *Session) decideTurn(answered bool, deadline int64) time.Duration {
 	t := s.throttle
-	if !answered && s.blockAt(s.conn.Limits().FullVHost()) {
+	answered = answered && !s.peer.Draining() // a closed client cannot repeat a postponed batch
+	if s.peer.LoginWaits() || !answered && s.blockAt(s.conn.Limits().FullVHost()) {
 		return recheckInterval
 	}
 	now := monotonic.Nanos()
@@ -115,6 +116,7 @@ func (s *Session) muteUntilTurn(delay time.Duration, answered bool, deadline int
 
 // mute stops reading until remaining returns 0, and then calls finish. Both run on the reader.
 func (s *Session) mute(delay time.Duration, remaining func() time.Duration, finish func()) {
+	s.peer.KeepInput(s.throttle.quota.Applies() || !s.conn.Limits().Active())
 	s.wait()
 	s.peer.Outbox.Pause(pauseMuted)
 	var timer *time.Timer
@@ -147,7 +149,7 @@ func (s *Session) limitBatch(stream *broker.Queue, records []byte) (e *wire.Erro
 		s.conn.Limits().RoutedTo(stream.Meter())
 	}
 	switch {
-	case s.producer.request.Acks == 0:
+	case s.producer.request.Acks == 0 || s.peer.Draining():
 		t.awaitsSpace = t.awaitsSpace || full != nil
 		return nil
 	case s.blockAt(full):
@@ -169,13 +171,18 @@ func (s *Session) storeWhenRoom() {
 		return
 	}
 	s.throttle.awaitsSpace = false
+	records := countRecords(&s.producer.request)
+	s.peer.CountUnstored(records)
 	blocked := func(b batch) bool { return b.err == nil && s.blockAt(b.stream.Meter().Full()) }
 	s.mute(0, func() time.Duration {
 		if slices.ContainsFunc(s.producer.batches, blocked) {
 			return recheckInterval
 		}
 		return 0
-	}, s.checkAndStore)
+	}, func() {
+		s.peer.CountUnstored(-records)
+		s.checkAndStore()
+	})
 }
 
 func (s *Session) awaitsSpace() bool { return s.throttle != nil && s.throttle.awaitsSpace }

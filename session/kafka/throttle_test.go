@@ -202,9 +202,10 @@ func TestConsumerQuotaKeepsTheFetchSession(t *testing.T) {
 		s.equal("producers", other.produced(sized(100_000, 1)), "[0 0]")
 		old := fetchFrom(0, 0)
 		old.Version = 4
+		other.callWithin(maxFetchHold, old) // it waits only for its own debt
 		p := other.callWithin(maxFetchHold, old).(*kmsg.FetchResponse).Topics[0].Partitions[0]
 		s.equal("another connection", []any{p.ErrorCode, len(p.RecordBatches), p.HighWatermark}, "[0 0 1]")
-		c.wait(9 * time.Second)
+		c.wait(23 * time.Second) // both repay their debts at half the rate
 		s.equal("a request just before its turn", c.fetch(nil), "0:1")
 	})
 }

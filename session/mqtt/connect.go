@@ -173,7 +173,7 @@ func (s *client) acquire(state *sessionState) (present bool, err error) {
 	case old == nil || old.ending:
 	case old.owner != nil:
 		owner := old.owner
-		owner.Do(func() { owner.Evict(errTakenOver) })
+		owner.Do(func() { owner.Supersede(errTakenOver) })
 	case s.request.CleanStart || v.queueDeleted(old):
 		err = v.discard(old)
 		s.Conn.AwaitState()
@@ -286,6 +286,15 @@ func (s *client) disconnect(packet []byte) error {
 	}
 	s.Finish(nil)
 	return nil
+}
+
+// Discarded withdraws the will after a DISCONNECT, because the client has not failed.
+func (s *client) Discarded(packet []byte) {
+	if s.accepted && wire.Type(s.version, packet[0]) == wire.TypeDisconnect {
+		if reason, _, err := wire.DecodeDisconnect(s.version, packet); err == nil && reason == wire.Success {
+			s.session.will = nil
+		}
+	}
 }
 
 func (s *client) Leaving() {

@@ -199,5 +199,6 @@ func (s *client) KeepAlive() { s.Stage([]byte{'\n'}) }
 // STOMP has no mandatory messages, and no state beyond that of its channel.
 
 func (*client) Unroutable([]byte) {}
+func (*client) Discarded([]byte)  {}
 func (*client) Leaving()          {}
 func (*client) Left()             {}

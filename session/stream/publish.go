@@ -101,15 +101,25 @@ func (s *Session) storeWhenFits(id uint8, v validated, size int) {
 		s.store(id, v)
 		return
 	}
+	records := countRecords(v.accepted)
+	s.peer.CountUnstored(records)
 	p.Await(size, func(end func()) {
 		s.peer.Do(func() {
 			defer end()
 			if !s.conn.Account().Closed() {
+				s.peer.CountUnstored(-records)
 				s.storeWhenFits(id, v, size)
 				s.peer.EndTurn()
 			}
 		})
 	})
+}
+
+func countRecords(entries []chunk.Published) (records int) {
+	for _, p := range entries {
+		records += p.Entry.Records()
+	}
+	return records
 }
 
 type validated struct {

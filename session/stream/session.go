@@ -156,6 +156,26 @@ func (s *Session) read(b []byte) (n, size int) {
 	return n, 0
 }
 
+// Skip implements driver.Skipper.
+func (p *peer) Skip(b []byte) (size, messages int) {
+	if len(b) < 4 {
+		return 0, 0
+	}
+	declared := binary.BigEndian.Uint32(b)
+	if declared > uint32(p.s.frameLimit(wire.Publish)) {
+		return len(b), 0
+	}
+	size = 4 + int(declared)
+	if size > len(b) {
+		return size, 0
+	}
+	d := wire.NewDecoder(b[4:size])
+	if key, version, _ := wire.Key(d.U16()), d.U16(), d.U8(); key == wire.Publish {
+		messages = countRecords(d.Entries(nil, version))
+	}
+	return size, messages
+}
+
 func (s *Session) frameLimit(key wire.Key) int {
 	switch {
 	case s.state != open:

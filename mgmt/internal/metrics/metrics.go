@@ -193,6 +193,7 @@ func (s *Source) writeOwn(e *exposition) {
 	}
 	e.one("firemq_message_read_errors_total", "counter", "Deliveries postponed because the message could not be read from disk", int64(c.ReadErrors.Load()))
 	e.one("firemq_acknowledgement_timeouts_total", "counter", "Deliveries that exceeded the acknowledgement timeout", int64(c.AckTimeouts.Load()))
+	e.one("firemq_closed_connection_messages_dropped_total", "counter", "Messages that waited in a connection's input and were dropped at its end", s.Broker.Budget().Unstored())
 	e.one("firemq_firehose_messages_total", "counter", "Messages copied to amq.rabbitmq.trace", int64(c.Traced.Load()))
 	e.one("firemq_firehose_messages_dropped_total", "counter", "Firehose copies skipped because of an alarm", int64(c.TraceDropped.Load()))
 	if s.Spans != nil {

@@ -51,7 +51,7 @@ func (w *deferral) reset() {
 // the end of the input, or 0.
 func (d *Driver) endRead(incoming int) {
 	d.incoming = incoming
-	if d.replied.Load() && d.replied.Swap(false) && !d.Detached() && !d.Writable() {
+	if d.replied.Load() && d.replied.Swap(false) && !d.Detached() && !d.Writable() && !d.Draining() {
 		d.reading.Pause(session.PauseBacklog)
 		if d.Writable() { // drained in between
 			d.reading.Resume(session.PauseBacklog)
@@ -168,13 +168,25 @@ func (d *Driver) Fatal(fail func()) {
 // Deferred returns the frames that wait for a replay.
 func (d *Driver) Deferred() []byte { return d.frames }
 
-// DropDeferred discards the frames and errors that wait for a replay.
-func (d *Driver) DropDeferred() { d.reset() }
+// TakeDeferred is Deferred for a caller that handles the frames itself, at the connection's end.
+func (d *Driver) TakeDeferred() (frames []byte) {
+	frames, d.frames, d.failAt = d.frames, nil, 0
+	return frames
+}
+
+// DropDeferred discards the frames and errors that wait for a replay, and counts their messages.
+func (d *Driver) DropDeferred() {
+	d.skip(d.frames)
+	d.reset()
+}
 
 func (d *Driver) begin() {
 	if !d.active {
 		d.active = true
 		d.conn.Holds(true)
+		if d.limited {
+			d.KeepInput(false)
+		}
 		d.arm()
 	}
 }
@@ -185,7 +197,7 @@ func (d *Driver) arm() {
 	var waits bool
 	switch {
 	case d.onLimit:
-		waits = d.conn.Limits().Waits()
+		waits = d.conn.Limits().Waits() || d.LoginWaits()
 	case d.onPublish:
 		waits = d.blocks(Publish, 0)
 	default:

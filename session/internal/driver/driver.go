@@ -15,6 +15,7 @@
 // Invariants:
 //   - Frames run in the order received. Only heartbeats overtake a deferred frame.
 //   - Deferred input is bounded by MaxDeferred, one read and one frame.
+//   - Input that waits for a limit outlasts the client's close. Messages that do not are counted.
 //   - A client is not timed out for silence while the broker does not read from it.
 //
 // The methods of broker.Peer, OnTick, OnDrained, Replied and Alarmed are safe for any goroutine.
@@ -92,6 +93,7 @@ type Driver struct {
 	guest      int64        // bytes accounted before Connect
 	input
 	deferral
+	losses
 
 	// Set during the handshake and immutable after Connect.
 	Info     broker.ConnInfo // the session fills in what it negotiates
@@ -101,10 +103,12 @@ type Driver struct {
 
 	after []func() // guarded by the outbox
 
-	shared  atomic.Pointer[broker.Conn] // conn, for other goroutines
-	reading session.Reading
-	alarm   atomic.Uint32 // the broker.Reason that the client was told
-	replied atomic.Bool   // this turn staged replies
+	shared   atomic.Pointer[broker.Conn] // conn, for other goroutines
+	reading  session.Reading
+	alarm    atomic.Uint32           // the broker.Reason that the client was told
+	replied  atomic.Bool             // this turn staged replies
+	confirms atomic.Bool             // see SetConfirms
+	drainer  atomic.Pointer[drainer] // nil before KeepInput
 	timers
 }
 

@@ -89,6 +89,9 @@ func (d *Driver) Unsuspend(f func()) {
 
 // turn executes the complete frames of b and accounts for the incomplete one.
 func (d *Driver) turn(b []byte) (n, want int) {
+	if d.discardCause != "" && !d.Detached() {
+		return d.skip(b)
+	}
 	if d.phase == handshake { // input ends the client's silence
 		d.ticket.Busy()
 		defer d.ticket.Idle()

@@ -46,6 +46,7 @@ func (d *Driver) Connect(peer broker.Peer) (*broker.Conn, *broker.Error) {
 	}
 	d.endAdmission()
 	d.SetDeadline(nil)
+	d.slowLogin()
 	d.Log(slog.LevelInfo, "connection open")
 	return c, nil
 }
@@ -82,7 +83,9 @@ func (d *Driver) Close(e *broker.Error) {
 	d.Post(func() {
 		d.forced = true
 		d.LogEnd(slog.LevelInfo, "connection closed by the broker", d.describe(e, e.Text)...)
-		d.proto.Shutdown(e)
+		d.AfterReadAhead(func(bool) {
+			d.DiscardInput(e.Text, func() { d.proto.Shutdown(e) })
+		})
 	})
 }
 
@@ -98,7 +101,10 @@ func (d *Driver) Detach() {
 		d.ticket.TimedOut()
 	}
 	d.endAdmission()
+	d.skip(d.TakeDeferred())
 	d.proto.Leaving()
+	d.reportUnstored()
+	d.endDrain()
 	if d.conn != nil {
 		d.conn.Quiesce()
 	}

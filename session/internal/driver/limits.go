@@ -35,7 +35,7 @@ func (d *Driver) syncReadSize() {
 
 // exceedsLimit reports whether a frame must wait for a limit. The caller then begins a deferral.
 func (d *Driver) exceedsLimit(c Class) bool {
-	d.onLimit = d.limited && c == Publish && !d.conn.Limits().Admit()
+	d.onLimit = d.limited && c == Publish && (d.LoginWaits() || !d.conn.Limits().Admit())
 	if d.onLimit {
 		d.syncReadSize()
 	}
@@ -71,6 +71,6 @@ func (d *Driver) reassure(now, timeout int64) {
 	}
 	if now-d.reassured >= min(timeout/6, int64(shortestPingTimeout)/2) && d.Writable() {
 		d.reassured = now
-		d.proto.Heartbeat()
+		d.heartbeat()
 	}
 }

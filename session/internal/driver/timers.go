@@ -82,7 +82,7 @@ func (d *Driver) OnTick(now int64) {
 
 // nextTick returns the time before which checkTimers has nothing to do on an idle connection.
 func (d *Driver) nextTick(c *broker.Conn) int64 {
-	paused := d.reading.Stops() != 0 || d.waiting.Load()
+	paused := d.reading.Stops() != 0 || d.waiting.Load() || d.Draining()
 	if paused || d.deadline.Load() != nil || d.Alarmed() || c.Account().Uploading() {
 		return 0
 	}
@@ -109,8 +109,11 @@ func (d *Driver) checkTimers(now int64) {
 			d.expire(t)
 		}
 	}
+	if k := d.drainer.Load(); k != nil && k.tick(now) {
+		return
+	}
 	paused := d.reading.Stops()
-	if d.waiting.Load() {
+	if d.waiting.Load() || d.LoginWaits() {
 		paused |= pauseSuspended
 	}
 	d.checkUpload(now, paused)
@@ -132,7 +135,7 @@ func (d *Driver) checkTimers(now int64) {
 		}
 		d.Abort(ErrHeartbeat)
 	} else if now-d.LastWrite() >= d.sendAfter.Load() && d.Writable() {
-		d.proto.Heartbeat()
+		d.heartbeat()
 	}
 }
 

@@ -29,6 +29,8 @@ type Protocol interface {
 	Measure(b []byte, seen int) (size int, class driver.Class, err error)
 	// Handle executes a complete frame. An error ends the connection.
 	Handle(frame []byte) error
+	// Discarded gets a complete frame that is not executed, unless it is a publish.
+	Discarded(frame []byte)
 	// Goodbye encodes the frame that reports err to the client, or returns nil.
 	Goodbye(err error) []byte
 	// Continue is called after Notify and Wake, and when the outbox drains during Withhold.
@@ -147,6 +149,26 @@ func (e *Endpoint) Evict(reason error) {
 		e.reason = reason
 		e.end()
 	}
+}
+
+// Supersede is Evict for a client that has connected again. The input that waits for a limit is
+// processed first, so that it is neither lost nor overtaken.
+func (e *Endpoint) Supersede(reason error) {
+	e.AfterReadAhead(func(complete bool) {
+		switch {
+		case e.Draining():
+		case complete && e.HasInput():
+			e.LogEnd(slog.LevelInfo, "connection closed by the broker", "reason", reason)
+			goodbye := e.proto.Goodbye(reason)
+			e.Lock()
+			e.Stage(goodbye)
+			e.Unlock()
+			e.Flush()
+			e.HangUp()
+		default:
+			e.DiscardInput(reason.Error(), func() { e.Evict(reason) })
+		}
+	})
 }
 
 func (e *Endpoint) end() {

@@ -67,12 +67,33 @@ func (e *Endpoint) gate(class driver.Class, size int) driver.Class {
 
 // runDeferred executes the frames that a client sent just before it closed the socket. Neither
 // protocol makes a client wait for a response first. An alarm or a full vhost still stops publishes.
+// A connection that has waited for a limit drains instead.
 func (e *Endpoint) runDeferred() {
-	for b := e.Deferred(); len(b) > 0 && !e.closing; {
+	if e.KeepsInput() {
+		return
+	}
+	for b := e.TakeDeferred(); len(b) > 0 && !e.closing; {
 		size, class, _ := e.proto.Measure(b, 0)
 		if class != driver.Publish || !e.Broker.Alarmed() && e.Conn.Limits().FullVHost() == nil {
 			e.check(e.proto.Handle(b[:size]))
+		} else {
+			e.CountUnstored(1)
 		}
 		b = b[size:]
 	}
+}
+
+// Skip implements driver.Skipper.
+func (h *hooks) Skip(b []byte) (size, messages int) {
+	size, class, err := h.proto.Measure(b, 0)
+	switch {
+	case err != nil:
+		return len(b), 0
+	case size == 0 || size > len(b):
+	case class == driver.Publish:
+		messages = 1
+	default:
+		h.proto.Discarded(b[:size])
+	}
+	return size, messages
 }

@@ -64,12 +64,24 @@ func (e *Endpoint) readSocket(b []byte) int {
 		} else if event == websocket.Ping && e.Outbox.Writable() {
 			e.Write(websocket.AppendControl(nil, websocket.OpPong, w.decoder.Control()))
 		} else if event == websocket.Closed {
-			if e.runDeferred(); !e.closing {
-				e.Finish(nil)
-			}
+			e.closedByClient()
 		}
 	}
 	return len(b)
+}
+
+func (e *Endpoint) closedByClient() {
+	finish := func() {
+		if !e.closing {
+			e.Finish(nil)
+		}
+	}
+	if e.KeepsInput() {
+		e.Fatal(finish)
+		return
+	}
+	e.runDeferred()
+	finish()
 }
 
 // appendPrefix appends the transport's header, if any, for a frame of three parts.

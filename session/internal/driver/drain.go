@@ -1,0 +1,255 @@
+package driver
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/drain"
+	"github.com/firemq/firemq/internal/monotonic"
+	"github.com/firemq/firemq/internal/quota"
+	"github.com/firemq/firemq/session"
+)
+
+// This file lets a connection that has waited for a limit drain: it stays open in the broker after
+// its client has closed it, until its input is processed in the usual way.
+
+const (
+	// maxStall is how long a closed connection waits for anything but a rate. It must not wait for
+	// ever, because its unacknowledged deliveries may be what keeps the vhost full.
+	maxStall = 10 * time.Second
+	// quietTime is the silence after which reading ahead has emptied the client's send buffer.
+	quietTime = 200 * time.Millisecond
+	// loginRetry is how soon a waiting login notices that there is room.
+	loginRetry = 100 * time.Millisecond
+)
+
+// drainer is the drain.Session of a Driver. The reader owns the fields that are not atomic.
+type drainer struct {
+	d     *Driver     // immutable
+	input drain.Input // immutable
+
+	account    *quota.Drain
+	buffered   int
+	grew, full bool // while reading ahead
+	afterAhead []func(complete bool)
+
+	left    int   // bytes of input at the last tick
+	movedAt int64 // monotonic.Nanos of the last progress
+
+	closed     atomic.Bool // by the client
+	loginWaits atomic.Bool
+}
+
+// KeepInput precedes a wait for a limit. ofUser is for quota.Client.NewDrain.
+func (d *Driver) KeepInput(ofUser bool) {
+	transport, ok := d.Outbox.(drain.Transport)
+	if !ok || d.phase != open || d.KeepsInput() {
+		return
+	}
+	k := &drainer{d: d, account: d.conn.Limits().NewDrain(d.b.Budget().DrainBytes(), ofUser)}
+	k.input = transport.KeepInput(k)
+	d.drainer.Store(k)
+	k.watch(time.Millisecond)
+}
+
+// KeepsInput reports whether KeepInput has taken effect.
+func (d *Driver) KeepsInput() bool { return d.drainer.Load() != nil }
+
+// Draining reports whether the client has closed the connection, and the broker processes its input.
+func (d *Driver) Draining() bool {
+	k := d.drainer.Load()
+	return k != nil && k.closed.Load()
+}
+
+// HasInput reports whether any received input waits.
+func (d *Driver) HasInput() bool {
+	k := d.drainer.Load()
+	return k != nil && (k.buffered > 0 || k.Pending())
+}
+
+// HangUp closes the socket of a connection that HasInput, and drains it.
+func (d *Driver) HangUp() { d.drainer.Load().input.HangUp() }
+
+// watch notices the close of a short connection before the next tick, by which many more could
+// have logged in.
+func (k *drainer) watch(after time.Duration) {
+	time.AfterFunc(after, func() {
+		if !k.closed.Load() && after < time.Second {
+			k.input.CheckClosed()
+			k.watch(4 * after)
+		}
+	})
+}
+
+func (k *drainer) Pending() bool {
+	d := k.d
+	return d.phase == open && d.discardCause == "" && (d.active || d.suspended || d.conn.Rests())
+}
+
+func (k *drainer) Buffered(size int) bool {
+	if k.d.Detached() {
+		return false
+	}
+	k.grew = k.grew || size > k.buffered
+	k.buffered = size
+	fits := k.account.Hold(size)
+	if !fits && k.d.Draining() {
+		k.d.discard(causeBound)
+	}
+	k.full = k.full || !fits
+	return fits
+}
+
+func (k *drainer) Closed() {
+	d := k.d
+	if d.Detached() {
+		return
+	}
+	k.closed.Store(true)
+	k.movedAt = monotonic.Nanos()
+	d.OnDrained() // the outbox never drains again
+	if p, ok := d.proto.(interface{ OutputEnded() }); ok {
+		p.OutputEnded()
+	}
+	if !k.account.Close(!k.loginWaits.Load()) {
+		d.discard(causeBound)
+	}
+	k.endReadAhead()
+}
+
+// tick reports whether the connection drains, and therefore has no heartbeats.
+func (k *drainer) tick(now int64) bool {
+	if k.closed.Load() {
+		k.d.Post(func() { k.checkStall(now) })
+		return true
+	}
+	if k.d.reading.Stops()&^session.PauseBacklog != 0 {
+		k.input.CheckClosed()
+	}
+	return false
+}
+
+func (k *drainer) checkStall(now int64) {
+	d := k.d
+	full := d.BlockedBy()
+	throttled := d.reading.Reasons()&uint32(broker.PauseRate) != 0 && full == ""
+	left := k.buffered + len(d.frames)
+	switch {
+	case left != k.left || throttled || d.suspended || k.loginWaits.Load():
+		k.left, k.movedAt = left, now
+	case now-max(k.movedAt, d.reading.Last()) > int64(maxStall):
+		d.discard(d.waitCause())
+	}
+}
+
+// AfterReadAhead calls f when a waiting connection has read what its client has sent. Only that shows
+// whether the client has closed it. complete is false if there was no memory for all of it.
+func (d *Driver) AfterReadAhead(f func(complete bool)) {
+	k := d.drainer.Load()
+	waits := d.active || monotonic.Nanos()-d.reading.Last() < int64(time.Second)
+	if k == nil || d.Detached() || d.Draining() || !waits {
+		f(true)
+		return
+	}
+	k.afterAhead = append(k.afterAhead, f)
+	if len(k.afterAhead) > 1 {
+		return
+	}
+	k.full = d.b.Alarmed() || !k.account.Hold(k.buffered)
+	k.input.ReadAhead(!k.full)
+	k.input.CheckClosed()
+	k.awaitQuiet()
+}
+
+func (k *drainer) awaitQuiet() {
+	k.grew = false
+	time.AfterFunc(quietTime, func() {
+		k.d.Post(func() {
+			if k.grew && !k.full && len(k.afterAhead) > 0 {
+				k.awaitQuiet()
+			} else {
+				k.endReadAhead()
+			}
+		})
+	})
+}
+
+func (k *drainer) endReadAhead() {
+	k.input.ReadAhead(false)
+	list := k.afterAhead
+	k.afterAhead = nil
+	for _, f := range list {
+		f(!k.full)
+	}
+}
+
+// SetConfirms notes that the client's publishes get responses. Reading ahead before a heartbeat would
+// then take memory, and prevent no reset.
+func (d *Driver) SetConfirms() { d.confirms.Store(true) }
+
+// heartbeat does not write to a client that may have closed the connection; see package drain.
+func (d *Driver) heartbeat() {
+	if !d.KeepsInput() || d.confirms.Load() || d.waiting.Load() {
+		d.proto.Heartbeat()
+		return
+	}
+	d.Post(func() {
+		d.AfterReadAhead(func(bool) {
+			if !d.Draining() {
+				d.proto.Heartbeat()
+			}
+		})
+	})
+}
+
+// slowLogin withholds the response to the login, and all publishes, while the vhost or the user has
+// many connections that drain.
+func (d *Driver) slowLogin() {
+	if d.conn.Limits().MayLogIn(monotonic.Nanos()) {
+		return
+	}
+	d.KeepInput(!d.conn.Limits().Active())
+	if k := d.drainer.Load(); k != nil {
+		d.Lock()
+		d.HoldOutput()
+		d.Unlock()
+		k.loginWaits.Store(true)
+		k.retryLogin()
+	}
+}
+
+func (k *drainer) retryLogin() {
+	d := k.d
+	time.AfterFunc(loginRetry, func() {
+		d.Post(func() {
+			if d.Draining() && k.account.Start() || !d.Draining() && d.conn.Limits().MayLogIn(monotonic.Nanos()) {
+				k.endLoginWait()
+				d.Answered()
+			} else {
+				k.retryLogin()
+			}
+		})
+	})
+}
+
+func (k *drainer) endLoginWait() {
+	if k.loginWaits.Swap(false) {
+		k.d.ReleaseOutput()
+	}
+}
+
+// LoginWaits reports whether the connection must not publish yet. Any goroutine may call it.
+func (d *Driver) LoginWaits() bool {
+	k := d.drainer.Load()
+	return k != nil && k.loginWaits.Load()
+}
+
+// endDrain is a part of Detach.
+func (d *Driver) endDrain() {
+	if k := d.drainer.Load(); k != nil {
+		k.input.ReadAhead(false)
+		k.account.Release()
+		k.endLoginWait()
+	}
+}
