@@ -79,9 +79,9 @@ func (r *relay) OnData(b []byte) (n, want int) {
 	r.pending.Write(b)
 	if r.pending.Len() >= relayBuffer && !r.drain.closed {
 		r.conn.Pause(relayPause)
-		if r.upload != nil {
-			r.conn.KeepInput(&r.drain)
-		}
+	}
+	if r.upload != nil {
+		r.conn.KeepInput(&r.drain)
 	}
 	r.startUpload()
 	return len(b), 0

@@ -55,7 +55,7 @@ type Drain struct {
 // ofUser selects the user, for a quota that this package does not know.
 func (c *Client) NewDrain(maxBytes int64, ofUser bool) *Drain {
 	owner, user := c.owners[0], c.owners[1]
-	if ofUser || user.current().rates != noLimits.rates {
+	if ofUser || owner.current() == &noLimits || user.current().rates != noLimits.rates {
 		owner = user
 	}
 	all := &owner.drains

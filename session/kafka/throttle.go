@@ -58,6 +58,7 @@ func (s *Session) limited() bool {
 func (s *Session) awaitTurn(start []byte, size int) (waits bool) {
 	if s.throttle == nil {
 		s.throttle = &throttle{quota: s.quotas.NewClient(kafkaquota.Produce, s.conn.User())}
+		s.peer.KeepInput()
 	}
 	t := s.throttle
 	switch {
@@ -116,7 +117,7 @@ func (s *Session) muteUntilTurn(delay time.Duration, answered bool, deadline int
 
 // mute stops reading until remaining returns 0, and then calls finish. Both run on the reader.
 func (s *Session) mute(delay time.Duration, remaining func() time.Duration, finish func()) {
-	s.peer.KeepInput(s.throttle.quota.Applies() || !s.conn.Limits().Active())
+	s.peer.BeginWait(s.throttle.quota.Applies())
 	s.wait()
 	s.peer.Outbox.Pause(pauseMuted)
 	var timer *time.Timer

@@ -185,7 +185,7 @@ func (d *Driver) begin() {
 		d.active = true
 		d.conn.Holds(true)
 		if d.limited {
-			d.KeepInput(false)
+			d.BeginWait(false)
 		}
 		d.arm()
 	}

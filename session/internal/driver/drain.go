@@ -11,7 +11,7 @@ import (
 	"github.com/firemq/firemq/session"
 )
 
-// This file lets a connection that has waited for a limit drain: it stays open in the broker after
+// This file lets a connection under a limit drain: it stays open in the broker after
 // its client has closed it, until its input is processed in the usual way.
 
 const (
@@ -29,7 +29,8 @@ type drainer struct {
 	d     *Driver     // immutable
 	input drain.Input // immutable
 
-	account    *quota.Drain
+	share      *quota.Drain // see account
+	ofUser     bool         // see quota.Client.NewDrain
 	buffered   int
 	grew, full bool // while reading ahead
 	afterAhead []func(complete bool)
@@ -37,20 +38,38 @@ type drainer struct {
 	left    int   // bytes of input at the last tick
 	movedAt int64 // monotonic.Nanos of the last progress
 
+	waited     atomic.Bool // see BeginWait
 	closed     atomic.Bool // by the client
 	loginWaits atomic.Bool
 }
 
-// KeepInput precedes a wait for a limit. ofUser is for quota.Client.NewDrain.
-func (d *Driver) KeepInput(ofUser bool) {
-	transport, ok := d.Outbox.(drain.Transport)
-	if !ok || d.phase != open || d.KeepsInput() {
+// KeepInput makes the connection drain after its client's close. It must precede the first response
+// under a limit, which could reset the connection.
+func (d *Driver) KeepInput() {
+	if d.KeepsInput() || d.phase != open {
 		return
 	}
-	k := &drainer{d: d, account: d.conn.Limits().NewDrain(d.b.Budget().DrainBytes(), ofUser)}
-	k.input = transport.KeepInput(k)
-	d.drainer.Store(k)
-	k.watch(time.Millisecond)
+	if transport, ok := d.Outbox.(drain.Transport); ok {
+		k := &drainer{d: d}
+		k.input = transport.KeepInput(k)
+		d.drainer.Store(k)
+	}
+}
+
+// BeginWait precedes a wait under a limit. ofUser says that it is a quota of the user.
+func (d *Driver) BeginWait(ofUser bool) {
+	if k := d.drainer.Load(); k != nil && !k.waited.Swap(true) {
+		k.ofUser = ofUser
+		k.watch(time.Millisecond)
+	}
+}
+
+// account selects its owner as late as possible, because the limits can change.
+func (k *drainer) account() *quota.Drain {
+	if k.share == nil {
+		k.share = k.d.conn.Limits().NewDrain(k.d.b.Budget().DrainBytes(), k.ofUser)
+	}
+	return k.share
 }
 
 // KeepsInput reports whether KeepInput has taken effect.
@@ -93,7 +112,7 @@ func (k *drainer) Buffered(size int) bool {
 	}
 	k.grew = k.grew || size > k.buffered
 	k.buffered = size
-	fits := k.account.Hold(size)
+	fits := k.account().Hold(size)
 	if !fits && k.d.Draining() {
 		k.d.discard(causeBound)
 	}
@@ -112,7 +131,7 @@ func (k *drainer) Closed() {
 	if p, ok := d.proto.(interface{ OutputEnded() }); ok {
 		p.OutputEnded()
 	}
-	if !k.account.Close(!k.loginWaits.Load()) {
+	if !k.account().Close(!k.loginWaits.Load()) {
 		d.discard(causeBound)
 	}
 	k.endReadAhead()
@@ -148,7 +167,7 @@ func (k *drainer) checkStall(now int64) {
 func (d *Driver) AfterReadAhead(f func(complete bool)) {
 	k := d.drainer.Load()
 	waits := d.active || monotonic.Nanos()-d.reading.Last() < int64(time.Second)
-	if k == nil || d.Detached() || d.Draining() || !waits {
+	if k == nil || !k.waited.Load() || !waits || d.Detached() || d.Draining() {
 		f(true)
 		return
 	}
@@ -156,7 +175,7 @@ func (d *Driver) AfterReadAhead(f func(complete bool)) {
 	if len(k.afterAhead) > 1 {
 		return
 	}
-	k.full = d.b.Alarmed() || !k.account.Hold(k.buffered)
+	k.full = d.b.Alarmed() || !k.account().Hold(k.buffered)
 	k.input.ReadAhead(!k.full)
 	k.input.CheckClosed()
 	k.awaitQuiet()
@@ -190,7 +209,7 @@ func (d *Driver) SetConfirms() { d.confirms.Store(true) }
 
 // heartbeat does not write to a client that may have closed the connection; see package drain.
 func (d *Driver) heartbeat() {
-	if !d.KeepsInput() || d.confirms.Load() || d.waiting.Load() {
+	if k := d.drainer.Load(); k == nil || !k.waited.Load() || d.confirms.Load() || d.waiting.Load() {
 		d.proto.Heartbeat()
 		return
 	}
@@ -209,7 +228,8 @@ func (d *Driver) slowLogin() {
 	if d.conn.Limits().MayLogIn(monotonic.Nanos()) {
 		return
 	}
-	d.KeepInput(!d.conn.Limits().Active())
+	d.KeepInput()
+	d.BeginWait(false)
 	if k := d.drainer.Load(); k != nil {
 		d.Lock()
 		d.HoldOutput()
@@ -223,7 +243,7 @@ func (k *drainer) retryLogin() {
 	d := k.d
 	time.AfterFunc(loginRetry, func() {
 		d.Post(func() {
-			if d.Draining() && k.account.Start() || !d.Draining() && d.conn.Limits().MayLogIn(monotonic.Nanos()) {
+			if d.Draining() && k.account().Start() || !d.Draining() && d.conn.Limits().MayLogIn(monotonic.Nanos()) {
 				k.endLoginWait()
 				d.Answered()
 			} else {
@@ -249,7 +269,9 @@ func (d *Driver) LoginWaits() bool {
 func (d *Driver) endDrain() {
 	if k := d.drainer.Load(); k != nil {
 		k.input.ReadAhead(false)
-		k.account.Release()
+		if k.share != nil {
+			k.share.Release()
+		}
 		k.endLoginWait()
 	}
 }

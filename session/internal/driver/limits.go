@@ -23,6 +23,9 @@ const (
 
 func (d *Driver) refreshLimits() {
 	d.limited = d.conn != nil && d.conn.Limits().Refresh() && !d.appliesLimits
+	if d.limited {
+		d.KeepInput()
+	}
 	d.syncReadSize()
 }
 

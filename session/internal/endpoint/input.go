@@ -67,7 +67,7 @@ func (e *Endpoint) gate(class driver.Class, size int) driver.Class {
 
 // runDeferred executes the frames that a client sent just before it closed the socket. Neither
 // protocol makes a client wait for a response first. An alarm or a full vhost still stops publishes.
-// A connection that has waited for a limit drains instead.
+// A connection under a limit drains instead.
 func (e *Endpoint) runDeferred() {
 	if e.KeepsInput() {
 		return

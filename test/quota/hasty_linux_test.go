@@ -13,6 +13,7 @@ import (
 	mqtt "github.com/eclipse/paho.mqtt.golang"
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"golang.org/x/sys/unix"
 
 	"github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/internal/frames/kafka/kafkatest"
@@ -63,6 +64,22 @@ var anyServer = &tls.Config{InsecureSkipVerify: true}
 
 func (r rig) write(socket net.Conn, b []byte) { must.Get(socket.Write(b))(r.t) }
 
+// closeWhenSent is for a client that gets responses. One of them resets the closed connection, and
+// the client's kernel then discards what it has not sent.
+func (r rig) closeWhenSent(socket net.Conn) {
+	defer socket.Close()
+	tcp, ok := socket.(*net.TCPConn)
+	if !ok {
+		return
+	}
+	raw := must.Get(tcp.SyscallConn())(r.t)
+	must.Eventually(r.t, "an empty send buffer", func() bool {
+		var unsent int
+		must.Succeed(r.t, raw.Control(func(fd uintptr) { unsent = must.Get(unix.IoctlGetInt(int(fd), unix.SIOCOUTQ))(r.t) }))
+		return unsent == 0
+	})
+}
+
 // readFrame skips a frame that begins with its length.
 func (r rig) readFrame(socket net.Conn) {
 	var size uint32
@@ -82,7 +99,7 @@ func (r rig) hastyAMQP(socket net.Conn, to string, confirms bool) hasty {
 	}
 	return hasty{func(body string) {
 		must.Succeed(r.t, ch.Publish("", to, false, false, amqp.Publishing{Body: []byte(body)}))
-	}, func() { socket.Close() }}
+	}, func() { r.closeWhenSent(socket) }}
 }
 
 func (r rig) hastyAMQP10(to string) hasty {
@@ -148,21 +165,23 @@ func (r rig) hastyStream(to string) hasty {
 	r.readFrame(socket) // Tune
 	call(stream.Begin(nil, stream.Open, 1).U32(2).Text("/"))
 	call(stream.Begin(nil, stream.DeclarePublisher, 1).U32(3).U8(0).Text("").Text(to))
+	go io.Copy(io.Discard, socket)
 	var id uint64
 	return hasty{func(body string) {
 		id++
 		frame := stream.Begin(nil, stream.Publish, 1).U8(0).U32(1).U64(id).U32(uint32(len(body)))
 		r.write(socket, append(frame, body...).End(0))
-	}, func() { socket.Close() }}
+	}, func() { r.closeWhenSent(socket) }}
 }
 
 func (r rig) hastyKafka(to string, acks int16) hasty {
 	socket := r.socket("kafka")
+	go io.Copy(io.Discard, socket)
 	return hasty{func(body string) {
 		partition := kmsg.ProduceRequestTopicPartition{Records: kafkatest.Batch(0, kafkatest.Values(body)...)}
 		r.write(socket, kafkatest.Request(&kmsg.ProduceRequest{
 			Version: 7, Acks: acks, TimeoutMillis: 30_000,
 			Topics: []kmsg.ProduceRequestTopic{{Topic: to, Partitions: []kmsg.ProduceRequestTopicPartition{partition}}},
 		}))
-	}, func() { socket.Close() }}
+	}, func() { r.closeWhenSent(socket) }}
 }

@@ -1,6 +1,7 @@
 package quota
 
 import (
+	"sync"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -17,9 +18,11 @@ func TestLargeMessagesDoNotTakeTheWholeRate(t *testing.T) {
 	r.declare("large", nil)
 	r.declare("small", nil)
 	r.setLimit(quota.MaxByteRate, 200_000)
+	var senders sync.WaitGroup
+	defer senders.Wait()
 	for to, size := range map[string]int{"large": large, "small": small} {
 		c := r.hastyAMQP(r.socket("amqp"), to, false)
-		go c.send(0, 1_000_000/size, size)
+		senders.Go(func() { c.send(0, 1_000_000/size, size) })
 	}
 	must.Eventually(t, "large messages", func() bool { return r.length("large") >= 7 })
 	if n := r.length("small"); n*small < 2*large {
