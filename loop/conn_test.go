@@ -60,11 +60,13 @@ func (f *fake) writev(s []seg) (int, bool, error) {
 	}
 	return n, n < total, nil
 }
-func (f *fake) arm() bool   { f.armed = true; return true }
-func (f *fake) closeWrite() { f.ended = true }
-func (f *fake) limit(rate)  {}
-func (f *fake) wake()       {}
-func (f *fake) close()      {}
+func (f *fake) arm() bool      { f.armed = true; return true }
+func (f *fake) closeWrite()    { f.ended = true }
+func (f *fake) limit(rate)     {}
+func (f *fake) wake()          {}
+func (f *fake) close()         {}
+func (*fake) peerClosed() bool { return false }
+
 func (f *fake) sever() bool { holder := f.armed; f.armed = false; return holder }
 
 func (f *fake) allowWait()  {}
