@@ -5,7 +5,7 @@
 //
 // Invariants:
 //   - A limit makes publishers wait, or refuses what cannot be paged. Nothing here removes a stored message.
-//   - A message that has begun is never stopped, because it holds memory that other vhosts need.
+//   - A message that has begun is stopped only if there is room for it to wait, because other vhosts need its memory.
 //   - Timers run only while a client waits, so idle owners cause no work.
 //   - An owner without limits has no Space, Rate or Meter.
 package quota
@@ -35,6 +35,7 @@ type Owner struct {
 	throttled   [len(rateNames)]atomic.Int64 // ns for which clients have waited
 	wantsReview atomic.Bool                  // clients wait, and no review is scheduled; changes under mu
 	memory      memory
+	drains      drains
 
 	mu        sync.Mutex // a leaf
 	waiting   map[*Client]*waiter

@@ -58,6 +58,7 @@ func (s *Session) limited() bool {
 func (s *Session) awaitTurn(start []byte, size int) (waits bool) {
 	if s.throttle == nil {
 		s.throttle = &throttle{quota: s.quotas.NewClient(kafkaquota.Produce, s.conn.User())}
+		s.peer.KeepInput()
 	}
 	t := s.throttle
 	switch {
@@ -90,7 +91,8 @@ func (s *Session) awaitTurn(start []byte, size int) (waits bool) {
 // decideTurn returns how long the next Produce request still waits.
 func (s *Session) decideTurn(answered bool, deadline int64) time.Duration {
 	t := s.throttle
-	if !answered && s.blockAt(s.conn.Limits().FullVHost()) {
+	answered = answered && !s.peer.Draining() // a closed client cannot repeat a postponed batch
+	if s.peer.LoginWaits() || !answered && s.blockAt(s.conn.Limits().FullVHost()) {
 		return recheckInterval
 	}
 	now := monotonic.Nanos()
@@ -115,6 +117,7 @@ func (s *Session) muteUntilTurn(delay time.Duration, answered bool, deadline int
 
 // mute stops reading until remaining returns 0, and then calls finish. Both run on the reader.
 func (s *Session) mute(delay time.Duration, remaining func() time.Duration, finish func()) {
+	s.peer.BeginWait(s.throttle.quota.Applies())
 	s.wait()
 	s.peer.Outbox.Pause(pauseMuted)
 	var timer *time.Timer
@@ -144,7 +147,7 @@ func (s *Session) limitBatch(stream *broker.Queue, records []byte) (e *wire.Erro
 	t := s.throttle
 	full := stream.Meter().Full()
 	switch {
-	case s.producer.request.Acks == 0:
+	case s.producer.request.Acks == 0 || s.peer.Draining():
 		t.awaitsSpace = t.awaitsSpace || full != nil
 		return nil
 	case s.blockAt(full):
@@ -166,13 +169,18 @@ func (s *Session) storeWhenRoom() {
 		return
 	}
 	s.throttle.awaitsSpace = false
+	records := countRecords(&s.producer.request)
+	s.peer.CountUnstored(records)
 	blocked := func(b batch) bool { return b.err == nil && s.blockAt(b.stream.Meter().Full()) }
 	s.mute(0, func() time.Duration {
 		if slices.ContainsFunc(s.producer.batches, blocked) {
 			return recheckInterval
 		}
 		return 0
-	}, s.checkAndStore)
+	}, func() {
+		s.peer.CountUnstored(-records)
+		s.checkAndStore()
+	})
 }
 
 func (s *Session) awaitsSpace() bool { return s.throttle != nil && s.throttle.awaitsSpace }
