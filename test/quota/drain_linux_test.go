@@ -36,16 +36,10 @@ func startWithTLS(t *testing.T, nodes int) rig {
 	return r
 }
 
-func (r rig) connections() int {
-	var u struct{ Connections int }
-	r.API.Get(r.t, "/api/usage/%2F", &u)
-	return u.Connections
-}
-
 // awaitDrained returns when the broker has ended all connections.
 func (r rig) awaitDrained() {
 	r.t.Helper()
-	must.Eventually(r.t, "the end of all connections", func() bool { return r.connections() == 0 })
+	must.Eventually(r.t, "the end of all connections", func() bool { return r.usage().Connections == 0 })
 }
 
 func (r rig) expectLength(name string, want int) {
@@ -165,7 +159,7 @@ func TestClosedConnectionsSlowOnlyTheLoginsOfTheirOwner(t *testing.T) {
 		r.write(socket, []byte("CONNECT\nlogin:guest\npasscode:guest\n\n\x00"+strings.Repeat("SEND\ndestination:/topic/q\n\n\x00", each)))
 		socket.(interface{ CloseWrite() error }).CloseWrite()
 	}
-	must.Eventually(t, "all logins", func() bool { return r.connections() == burst })
+	must.Eventually(t, "all logins", func() bool { return r.usage().Connections == burst })
 	begun := time.Now()
 	for range 3 {
 		r.hastySTOMP("q").send(0, each, 1)
@@ -262,7 +256,8 @@ func TestUnstoredInputIsCounted(t *testing.T) {
 			if r.dropped() == 0 {
 				t.Error("no message is counted")
 			}
-			for _, prefix := range prefixes { // a routed message without a confirm still waits there
+			r.setLimit(quota.MaxBytes, -1) // a routed message without a confirm still waits for a limit
+			for _, prefix := range prefixes {
 				r.setLimit(quota.PrefixBytes+string(prefix), -1)
 			}
 			must.Eventually(t, "each message to be stored or counted", func() bool {

@@ -115,8 +115,8 @@ var rules = []rule{
 	{"root", "test/crash", "*FullDisk* SmallDisk PagingFillsTheDisk ReadOnlyDirectory"},
 
 	{"upgrade", "test/kafka", "RollingUpgrade"},
-	{"upgrade", "test/quota", "RollingUpgrade|UpgradeToConsumerLimit"},
-	{"upgrade", "test/workqueue", "RollingUpgrade"},
+	{"upgrade", "test/quota", "*Upgrade*"},
+	{"upgrade", "test/workqueue", "RollingUpgrade*"},
 	{"upgrade", "test/qualify", "QualifyAsRoot"},
 
 	{"peers", "test/amqp10", "InteropRabbitMQ"},
