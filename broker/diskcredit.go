@@ -150,8 +150,7 @@ func (ch *Channel) reserveCommit() (reserved int64, ok bool) {
 	t, credit := ch.conn.begin(), ch.conn.b.disk.credit
 	for i := range ch.tx.pubs {
 		p := &ch.tx.pubs[i]
-		size := store.RecordSize(p.msg, 0)
-		if ch.conn.limits.Active() && !ch.conn.mayStoreIn(p.queues, size, size <= flow.LargeMessage) {
+		if ch.conn.limits.Active() && !ch.conn.mayStoreIn(p.queues, ch.tx.bytes, ch.tx.bytes <= flow.LargeMessage) {
 			return 0, false
 		}
 		reserved += t.maxCost(p)

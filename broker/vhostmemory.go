@@ -35,9 +35,9 @@ func (tx *transaction) hold(ch *Channel, p *publish, size int64) *Error {
 }
 
 // releaseUncommitted precedes the enqueuing, so that no message counts twice.
-func (tx *transaction) releaseUncommitted(c *Conn) {
-	if !c.quiet { // Quiesce has released everything
-		c.limits.ReleaseUncommitted(tx.uncommitted)
+func (tx *transaction) releaseUncommitted(c *Conn, release func(*quota.Client, quota.TransactionSize)) {
+	if !c.quiet && tx.uncommitted != (quota.TransactionSize{}) { // Quiesce has released everything
+		release(&c.limits, tx.uncommitted)
 	}
 	tx.uncommitted = quota.TransactionSize{}
 }

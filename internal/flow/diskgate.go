@@ -25,6 +25,8 @@ type DiskWrite interface {
 	Announce()
 	// Limited reports whether the write waits for a limit of its vhost instead of the disk.
 	Limited() bool
+	// Share identifies the vhost of a Limited write, and bounds the memory of its writes without a connection.
+	Share() (vhost any, maxBytes int)
 	// Unowned reports whether the write keeps waiting without a connection, and its bytes in memory.
 	Unowned() (keep bool, size int)
 	// Drop abandons the write.
@@ -115,7 +117,8 @@ func (g *DiskGate) serve() {
 		return
 	}
 	blocked := map[*Account]bool{}
-	var unownedBytes, dropped int
+	unownedBytes := map[any]int{} // by vhost; the writes that wait for the disk share the key nil
+	var dropped int
 	g.waiting = slices.DeleteFunc(g.waiting, func(w DiskWrite) bool {
 		account := w.Account()
 		owned := account != nil && !account.Closed()
@@ -129,19 +132,28 @@ func (g *DiskGate) serve() {
 			return true
 		}
 		blocked[account] = account != nil
-		switch {
-		case owned:
+		if owned {
 			w.Announce()
-		case unownedBytes+size > maxUnownedBytes:
+			return false
+		}
+		vhost, maxBytes := shareOf(w)
+		if unownedBytes[vhost]+size > maxBytes {
 			dropped++
 			w.Drop()
 			return true
-		default:
-			unownedBytes += size
 		}
+		unownedBytes[vhost] += size
 		return false
 	})
 	if dropped > 0 {
 		g.onDropped(dropped)
 	}
+}
+
+func shareOf(w DiskWrite) (vhost any, maxBytes int) {
+	if !w.Limited() {
+		return nil, maxUnownedBytes
+	}
+	vhost, maxBytes = w.Share()
+	return vhost, min(maxBytes, maxUnownedBytes)
 }

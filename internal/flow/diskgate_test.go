@@ -14,6 +14,7 @@ type testWrite struct {
 }
 
 func (w *testWrite) Account() *Account    { return w.account }
+func (w *testWrite) Share() (any, int)    { return nil, 0 }
 func (w *testWrite) Limited() bool        { return false }
 func (w *testWrite) Unowned() (bool, int) { return w.size > 0, w.size }
 func (w *testWrite) Announce()            { w.calls += "A" }

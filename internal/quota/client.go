@@ -25,12 +25,13 @@ type Client struct {
 	pacing
 	uncommitted uncommitted
 
-	advisory  bool         // its protocol asks it to stop, so publishes can be in flight; immutable
-	warned    atomic.Bool  // it was asked before it could publish
-	onReserve atomic.Bool  // see UsedReserve
-	probing   atomic.Bool  // only its message's route can tell whether the full vhost accepts that
-	sinceAck  atomic.Int64 // bytes that it has published on a reserve
-	loan      loan
+	advisory        bool         // its protocol asks it to stop, so publishes can be in flight; immutable
+	warned          atomic.Bool  // it was asked before it could publish
+	onReserve       atomic.Bool  // see UsedReserve
+	onPrefixReserve atomic.Bool  // see CommitDraws
+	probing         atomic.Bool  // only its message's route can tell whether the full vhost accepts that
+	sinceAck        atomic.Int64 // bytes that it has published on a reserve
+	loan            loan
 
 	// The latest message; see RoutedTo.
 	target       atomic.Pointer[Meter]
@@ -155,6 +156,9 @@ func (c *Client) enter(s *Space, target *Meter, routed bool) bool {
 	}
 	if admitted {
 		c.onReserve.Store(true)
+		if s.prefix != "" {
+			c.onPrefixReserve.Store(true)
+		}
 	}
 	return admitted
 }
@@ -163,11 +167,21 @@ func (c *Client) mayUseReserve(s *Space, target *Meter, routed bool) bool {
 	if target != nil && target.space.retired.Load() { // it no longer has the object's size
 		target = nil
 	}
-	quarters := int64(anyoneQuarters)
-	if target == nil && c.sinceAck.Load() < Reserve(s.limit.Load())/loanShare {
-		quarters = sharedQuarters // the message can begin, and its route then decides
+	open := s.hasReserve(anyoneQuarters) || target == nil && c.mayBegin(s)
+	if routed && s.prefix != "" && c.routedSize() > s.room(sharedQuarters) { // such as a whole transaction
+		open = false
 	}
-	return s.isShort(target) && s.hasReserve(quarters) || c.hasCredit(s, routed)
+	return open && s.isShort(target) || c.hasCredit(s, routed)
+}
+
+// mayBegin admits a message whose route is unknown, and which that route can still stop. The bounds are for
+// messages that need no queue, such as retained ones.
+func (c *Client) mayBegin(s *Space) bool {
+	published, reserve := c.sinceAck.Load()+c.uncommitted.drawn.Load(), Reserve(s.limit.Load())
+	if s.hasReserve(sharedQuarters) {
+		return published < reserve/loanShare
+	}
+	return published < s.startBytes() && s.room(allQuarters) > reserve/16
 }
 
 // hasCredit reports whether the client may add to any destination in a full space.
@@ -178,7 +192,7 @@ func (c *Client) hasCredit(s *Space, routed bool) bool {
 		if routed {
 			charged = c.routedSize()
 		}
-		c.withLoans(func(*loans) { covered = c.loan.covers(s, charged) })
+		c.withLoans(func(*loans) { covered = c.loan.covers(s, max(c.loan.debt-charged, c.uncommitted.drawn.Load())) })
 	}
 	return covered || c.consumes(s)
 }
@@ -275,8 +289,9 @@ func (c *Client) UsedReserve() bool { return c.onReserve.Load() }
 
 // EndTurn must follow when all published messages are stored.
 func (c *Client) EndTurn() {
-	if c.active && !c.ticket {
+	if c.active && !c.ticket && c.onReserve.Load() {
 		c.onReserve.Store(false)
+		c.onPrefixReserve.Store(false)
 	}
 }
 

@@ -1,6 +1,7 @@
 package quota
 
 import (
+	"cmp"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -20,8 +21,8 @@ const (
 	longestStall = 128
 	// Each grant raises a loan by this fraction of its room.
 	loanShare = 32
-	// A client that has repaid a loan counts as a worker until it has used up this many further ones.
-	workerFailures = 4
+	// startMessages is about how many messages a worker publishes before its first ack.
+	startMessages = 4
 )
 
 // loan is a client's credit in full spaces. Owner.mu guards it.
@@ -29,25 +30,30 @@ type loan struct {
 	open        atomic.Bool
 	space       *Space // has granted it last; nil while it is not in loans.list
 	debt, limit int64
-	failures    int  // how often it has been used up since it was last repaid
-	repaid      bool // once in full, while it was open
+	size        int64 // of the message that has last needed a grant
+	failures    int   // how often it has been used up since it was last repaid
+	repaid      bool  // once in full, while it was open
 }
 
 // room returns the part of the reserve that is left for the loan.
 func (l *loan) room(s *Space) int64 {
-	if l.repaid && l.failures <= workerFailures {
+	if l.repaid {
 		return s.room(allQuarters)
 	}
 	return s.room(sharedQuarters)
 }
 
-// ceiling is the most that the client may owe. Any number of loans thus leave room for another.
-func (l *loan) ceiling(s *Space) int64 { return l.room(s) / 2 }
+// ceiling is the most that the client may owe. It is half of the room, so loans leave some for another.
+// Many loans can leave too little for a worker's start, so a few small messages may use the last quarter.
+func (l *loan) ceiling(s *Space, size int64) int64 {
+	const unknownSize = 1 << 10
+	return max(l.room(s)/2, min(startMessages*cmp.Or(size, unknownSize), s.startBytes(), s.room(allQuarters)/2))
+}
 
-// covers reports whether the client may publish, and closes a loan that is used up. charged is the part
-// of the debt that the message in question has caused.
-func (l *loan) covers(s *Space, charged int64) bool {
-	if l.open.Load() && (l.debt-charged >= l.limit || l.room(s) <= 0) {
+// covers reports whether the client may add to a debt, and closes a loan that is used up. The ceiling
+// falls while other open loans are used.
+func (l *loan) covers(s *Space, debt int64) bool {
+	if l.open.Load() && debt >= min(l.limit, l.ceiling(s, l.size)) {
 		l.open.Store(false)
 		l.failures++
 	}
@@ -66,10 +72,7 @@ func (l *loan) repay(amount int64) int64 {
 
 // abandoned is the debt of the closed connections that have published to one object. A new connection
 // inherits it, because a flood could otherwise borrow again by reconnecting. Owner.mu guards it.
-type abandoned struct {
-	loan
-	size int64 // of their latest message
-}
+type abandoned struct{ loan }
 
 // inheritedBy spares smaller messages, because a worker may publish to the queue of its jobs.
 func (a *abandoned) inheritedBy(size int64) int64 {
@@ -90,8 +93,9 @@ type loans struct {
 // grant opens a loan for a waiter that may borrow.
 func (ls *loans) grant(l *loan, w *waiter) {
 	ls.renew(l, w.space)
-	step := max(l.room(w.space)/loanShare, w.size)
-	l.limit = min(max(l.limit, l.debt)+step, l.ceiling(w.space))
+	l.size = w.size
+	step := max(l.room(w.space)/loanShare, w.size, w.space.startBytes())
+	l.limit = min(max(l.limit, l.debt)+step, l.ceiling(w.space, w.size))
 	l.open.Store(true)
 	if w.routed { // the client has published it while it had no loan
 		ls.charge(l, w.size)

@@ -3,7 +3,9 @@ package quota
 import (
 	"fmt"
 	"log/slog"
+	"math"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -288,4 +290,40 @@ func TestSimulationOfPipelines(t *testing.T) {
 			}
 		})
 	})
+}
+
+func TestWorkerStartsAmongManySmallPublishers(t *testing.T) {
+	for _, stuckConsumer := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			const devices, minute = 200, int(time.Minute / simulationStep)
+			m := &pipelineModel{t: t, limit: 3 << 20, conns: map[*modelConn]bool{}}
+			defer m.stop()
+			m.status = m.queue("status")
+			jobs := m.queue("jobs")
+			jobs.ready, jobs.bytes = slices.Repeat([]int64{50_000}, 100), 100*50_000
+			for i := range devices {
+				m.sources = append(m.sources, &modelSource{to: m.queue(fmt.Sprint(i)), size: 300, left: math.MaxInt})
+			}
+			worker := &modelWorker{from: jobs, to: m.queue("results"), percent: 2, outputs: 1, prefetch: 1, perAck: 1, twoConnections: true}
+			m.workers = append(m.workers, worker)
+			m.restart()
+			if stuckConsumer {
+				m.status.unacked++
+				m.status.report((*Meter).Set)
+			}
+			for step := 0; !m.drained(); step++ {
+				for i := step % 20; i < devices; i += 20 {
+					m.produce(m.sources[i])
+				}
+				if step > 3*minute {
+					m.work(worker)
+				}
+				if step > 5*minute {
+					t.Fatalf("the worker has stopped: %.300s", m.describe())
+				}
+				time.Sleep(simulationStep)
+				synctest.Wait()
+			}
+		})
+	}
 }

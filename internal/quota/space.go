@@ -74,6 +74,9 @@ func (s *Space) room(quarters int64) int64 {
 
 func (s *Space) hasReserve(quarters int64) bool { return s.room(quarters) > 0 }
 
+// startBytes is what a worker may publish to start, even when the shared room is used up.
+func (s *Space) startBytes() int64 { return Reserve(s.limit.Load()) / 256 }
+
 // isShort reports whether a destination is not a backlog. Workers announce themselves and reply
 // through such queues. An empty space needs no worker.
 func (s *Space) isShort(m *Meter) bool {

@@ -3,6 +3,7 @@ package quota
 import (
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"github.com/firemq/firemq/internal/sharepool"
 )
@@ -39,7 +40,11 @@ type Account interface {
 }
 
 // uncommitted is a client's part of transactions.
-type uncommitted struct{ stored, memory sharepool.Share }
+type uncommitted struct {
+	stored, memory sharepool.Share
+	drawn          atomic.Int64 // the part of stored that a full vhost has admitted on its reserve
+	prepaid        bool         // see CommitDraws
+}
 
 // HoldUncommitted counts a message of an open transaction. At a bound, it fails or evicts a connection
 // that holds more. account is that of the connection.
@@ -67,13 +72,54 @@ func (c *Client) HoldUncommitted(account Account, size TransactionSize) error {
 	})
 	if err != nil {
 		all.memory.Add(&own.memory, -size.Memory, 0, nil)
+		return err
+	}
+	if whole.Full() && c.UsedReserve() && !c.mayContinueTransaction(whole) {
+		own.drawn.Add(size.Stored)
+		whole.update(0, size.Stored)
+	}
+	if size.Stored > 0 { // STOMP calls Published only at the commit
+		c.ticket = false
 	}
 	o.meterTransactions()
-	return err
+	return nil
 }
 
-// ReleaseUncommitted undoes HoldUncommitted, at a commit or a rollback.
+// takeDrawn returns what uncommitted messages of a size have drawn on the reserve, and forgets that.
+func (c *Client) takeDrawn(size int64) int64 {
+	drawn := min(c.uncommitted.drawn.Load(), size)
+	c.uncommitted.drawn.Add(-drawn)
+	return drawn
+}
+
+func (c *Client) refundReserve(size int64) {
+	if drawn, whole := c.takeDrawn(size), c.owners[0].current().whole; drawn > 0 && whole != nil {
+		whole.update(0, -drawn)
+	}
+}
+
+// BeginCommit undoes HoldUncommitted, and precedes the enqueuing. The reserve stays drawn.
+func (c *Client) BeginCommit(size TransactionSize) {
+	c.uncommitted.prepaid = size.Stored > 0
+	c.takeDrawn(size.Stored)
+	c.release(size)
+}
+
+// CommitDraws reports whether the commit that begins must draw on the reserves. Uncommitted messages have
+// drawn on that of the vhost already. Drawing again could take all of it at once.
+func (c *Client) CommitDraws() bool {
+	prepaid := c.uncommitted.prepaid
+	c.uncommitted.prepaid = false
+	return c.onPrefixReserve.Load() || c.UsedReserve() && !prepaid
+}
+
+// ReleaseUncommitted undoes HoldUncommitted at a rollback.
 func (c *Client) ReleaseUncommitted(size TransactionSize) {
+	c.refundReserve(size.Stored)
+	c.release(size)
+}
+
+func (c *Client) release(size TransactionSize) {
 	if size == (TransactionSize{}) {
 		return
 	}
@@ -86,6 +132,7 @@ func (c *Client) ReleaseUncommitted(size TransactionSize) {
 // CloseTransactions releases all uncommitted messages of a connection that has ended.
 func (c *Client) CloseTransactions() {
 	all := &c.owners[0].memory.transactions
+	c.refundReserve(c.uncommitted.stored.Bytes())
 	all.stored.Remove(&c.uncommitted.stored)
 	all.memory.Remove(&c.uncommitted.memory)
 	c.owners[0].meterTransactions()
@@ -96,8 +143,8 @@ func (c *Client) Uncommitted() TransactionSize {
 	return TransactionSize{Stored: c.uncommitted.stored.Bytes(), Memory: c.uncommitted.memory.Bytes()}
 }
 
-// meterTransactions brings the space of the whole vhost up to date. It spares the reserve, on which the
-// queues draw at the commit. o.mu must not be held.
+// meterTransactions brings the space of the whole vhost up to date. It spares the reserve, for which
+// HoldUncommitted accounts. o.mu must not be held.
 func (o *Owner) meterTransactions() {
 	if o.current().whole == nil {
 		return

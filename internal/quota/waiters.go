@@ -41,7 +41,7 @@ func (w *waiter) mayBorrow(l *loan) bool {
 	if w.kind != forReserve || l.open.Load() || s.working.Load() == 0 && !s.isShort(w.target) {
 		return false
 	}
-	return w.owed(l) <= l.ceiling(s)
+	return w.owed(l) <= l.ceiling(s, w.size)
 }
 
 // owed returns the client's debt with the waiting message.
@@ -60,7 +60,7 @@ func (w *waiter) isDue(l *loan) bool {
 		return false
 	}
 	forFailures := min(firstStall<<min(l.failures, 16), longestStall)
-	forDebt := int(longestStall * w.owed(l) / l.ceiling(w.space))
+	forDebt := int(longestStall * w.owed(l) / (w.space.room(allQuarters) / 2))
 	return min(w.ticks, w.space.progress.stalled) >= max(forFailures, forDebt)
 }
 

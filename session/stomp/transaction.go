@@ -97,9 +97,11 @@ func (s *client) endTransaction(f *wire.Frame) error {
 		return err
 	}
 	s.Hold(-tx.held.Memory)
-	s.Conn.Limits().ReleaseUncommitted(tx.held)
 	if f.Command == "COMMIT" {
+		s.Conn.Limits().BeginCommit(tx.held)
 		err = s.commit(tx)
+	} else {
+		s.Conn.Limits().ReleaseUncommitted(tx.held)
 	}
 	if err == broker.ErrDiskWait { // the endpoint repeats the frame
 		return cmp.Or(s.holdUncommitted(tx.held), err)

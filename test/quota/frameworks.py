@@ -1,10 +1,11 @@
 """The Celery and Dramatiq programs of frameworks_linux_test.go.
 
-Each chain has two tasks on one queue, with 50 kB and 1 kB. The second one prints the chain's number.
+Each chain has two tasks on one queue, with 50 kB and 1 kB. The second prints the chain's number.
 """
 
 import os
 import sys
+import time
 
 import celery
 import dramatiq
@@ -15,6 +16,7 @@ DOCUMENT = "x" * 50_000
 
 
 def summarize(number, document):
+    time.sleep(0.05)  # the workers are slower than the client, which fills the vhost
     return [number, document[:1000]]
 
 

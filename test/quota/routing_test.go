@@ -190,20 +190,45 @@ func TestPassingMessagesLeaveTheSizeOfWaitingOnes(t *testing.T) {
 	}
 }
 
+// leaveWills connects clients with a will for the topic wills, and drops one after the other.
+func (r rig) leaveWills(user string, count, size int) {
+	for i := range count {
+		socket := r.socket("mqtt")
+		c := paho.NewClient(paho.ClientConfig{Conn: packets.NewThreadSafeConn(socket), PacketTimeout: must.Timeout})
+		must.Get(c.Connect(r.t.Context(), &paho.Connect{
+			ClientID: fmt.Sprint(i), CleanStart: true, Username: user, UsernameFlag: true, Password: []byte("guest"), PasswordFlag: true,
+			WillMessage: &paho.WillMessage{Topic: "wills", QoS: 1, Payload: make([]byte, size)},
+		}))(r.t)
+		socket.Close()
+		must.Eventually(r.t, "the end of the connection", func() bool {
+			var list []struct{}
+			r.API.Get(r.t, "/api/connections", &list)
+			return len(list) == 0
+		})
+	}
+}
+
 func TestWillsWaitBeyondHalfOfTheReserve(t *testing.T) {
 	const wills, size = 100, 60_000
 	r := start(t, 1)
 	r.declare("wills", nil)
 	r.setLimit(quota.MaxBytes, limit)
-	for i := range wills {
-		socket := r.socket("mqtt")
-		c := paho.NewClient(paho.ClientConfig{Conn: packets.NewThreadSafeConn(socket), PacketTimeout: must.Timeout})
-		will := &paho.WillMessage{Topic: "wills", QoS: 1, Payload: make([]byte, size)}
-		must.Get(c.Connect(t.Context(), &paho.Connect{ClientID: fmt.Sprint(i), CleanStart: true, WillMessage: will}))(t)
-		socket.Close()
-		must.Eventually(t, "the end of the connection", func() bool { return r.usage().Connections == 0 })
-	}
+	r.leaveWills("guest", wills, size)
 	r.expectWithinReserve()
 	r.setLimit(quota.MaxBytes, -1)
 	must.Eventually(t, "all wills", func() bool { return r.usage().Messages == wills })
+}
+
+func TestWaitingWillsHaveAShareForEachVHost(t *testing.T) {
+	const wills, size = 60, 60_000 // the share is 2 MiB
+	r := start(t, 1, "--memory-limit", "64MiB")
+	r.declare("wills", nil)
+	r.setLimit(quota.MaxBytes, 0)
+	r.leaveWills("guest", wills, size)
+	r.AwaitLog(t, "dropped unconfirmed messages that waited")
+	r.API.Call(t, "PUT", "/api/vhost-limits/payments/max-bytes", `{"value":0}`)
+	r.API.Call(t, "POST", "/api/bindings/payments/e/amq.topic/q/invoices", `{"routing_key":"wills"}`)
+	r.leaveWills("payments:guest", wills/2, size)
+	r.API.Call(t, "DELETE", "/api/vhost-limits/payments/max-bytes", nil)
+	must.Eventually(t, "the neighbour's wills", func() bool { return r.lengthIn("payments", "invoices") == wills/2 })
 }

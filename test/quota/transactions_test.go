@@ -10,6 +10,7 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/quota"
 )
 
 // openTransaction belongs to a connection of its own.
@@ -208,4 +209,30 @@ func TestLargestTransactionIsRefused(t *testing.T) {
 		must.Eventually(r.t, "the rollback", func() bool { return r.usage().Stored == 0 })
 		r.expectError(leak.commit(), "unfinished messages of all connections")
 	})
+}
+
+func TestTransactionInAFullVHostLeavesTheReserveToWorkers(t *testing.T) {
+	const maxBytes = 20 << 20
+	r := start(t, 1)
+	for name, begin := range transactional {
+		r.run(t, name, func(r rig) {
+			for _, queue := range []string{"jobs", "results", "other"} {
+				r.declare(queue, nil)
+			}
+			submit := r.amqpPublisher("jobs")
+			for range 2 * maxBytes / 100_000 {
+				must.Succeed(r.t, submit(make([]byte, 100_000)))
+			}
+			r.setLimit("max-bytes", maxBytes)
+			before, tx, committed := r.usage().Stored, begin(r, "other"), make(chan error, 1)
+			go func() { committed <- cmp.Or(tx.fill(5_000_000), tx.commit()) }()
+			r.awaitBlocked(1)
+			r.expectStored(before, before+quota.Reserve(maxBytes)*3/4)
+			_, ch := r.dial("")
+			result := confirmed(ch, "", "results", nil)
+			r.amqpWorker(ch, func([]byte) error { return result(nil) })
+			must.Succeed(r.t, must.Receive(r.t, committed))
+			must.Eventually(r.t, "all results", func() bool { return r.length("results") == 2*maxBytes/100_000 })
+		})
+	}
 }

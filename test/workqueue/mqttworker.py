@@ -1,4 +1,4 @@
-"""A paho worker of mqtt_linux_test.go. It prints each job, and acknowledges it when a file says so."""
+"""A paho worker of mqtt_linux_test.go. It prints each job, and acks it when a file says so."""
 
 import os
 import queue
