@@ -228,7 +228,7 @@ func TestWaitingWillsHaveAShareForEachVHost(t *testing.T) {
 	r.AwaitLog(t, "dropped unconfirmed messages that waited")
 	r.API.Call(t, "PUT", "/api/vhost-limits/payments/max-bytes", `{"value":0}`)
 	r.API.Call(t, "POST", "/api/bindings/payments/e/amq.topic/q/invoices", `{"routing_key":"wills"}`)
-	r.leaveWills("payments:guest", wills/2, size)
+	r.leaveWills("payments:guest", wills/3, size)
 	r.API.Call(t, "DELETE", "/api/vhost-limits/payments/max-bytes", nil)
-	must.Eventually(t, "the neighbour's wills", func() bool { return r.lengthIn("payments", "invoices") == wills/2 })
+	must.Eventually(t, "the neighbour's wills", func() bool { return r.lengthIn("payments", "invoices") == wills/3 })
 }
