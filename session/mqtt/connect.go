@@ -124,6 +124,10 @@ func (s *client) attach(id string, checked claim) error {
 	fresh := newSession(id, expiry > 0, expiry)
 	s.chooseQueue(fresh)
 	v.mu.Lock()
+	if s.awaitTakeover(id) {
+		v.mu.Unlock()
+		return nil
+	}
 	if needed := s.claimOn(fresh); needed != checked && needed != (claim{}) {
 		return s.checkClaim(needed, fresh)
 	}
@@ -161,6 +165,7 @@ func (s *client) accept(present bool, expiry, requested uint32) error {
 	s.accepted, s.request = true, nil
 	s.SetHeartbeat(math.MaxInt64, time.Duration(c.KeepAlive)*1500*time.Millisecond)
 	s.Notify()
+	s.endTakeover()
 	return nil
 }
 
@@ -313,6 +318,7 @@ func (s *client) Leaving() {
 }
 
 func (s *client) Left() {
+	defer s.endTakeover()
 	state, v := s.session, s.vhost
 	if state == nil {
 		return

@@ -30,6 +30,7 @@ type vhost struct {
 	shares      btree.Map[string, *share] // by queue
 	deadlines   deadlines                 // of sessions that have no owner
 	online      map[*client]struct{}      // the owners of sessions
+	takeovers   map[string][]*client      // by client ID; see takeover.go
 	persistent  int
 	peakOnline  int
 	closedBytes socketBytes // of the connections that have ended

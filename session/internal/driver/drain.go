@@ -35,8 +35,11 @@ type drainer struct {
 	grew, full bool // while reading ahead
 	afterAhead []func(complete bool)
 
-	left    int   // bytes of input at the last tick
-	movedAt int64 // monotonic.Nanos of the last progress
+	left int // bytes of input at the last tick
+
+	// In monotonic.Nanos.
+	movedAt   int64 // the last progress
+	resumedAt int64 // the end of the last wait
 
 	waited     atomic.Bool // see BeginWait
 	closed     atomic.Bool // by the client
@@ -62,6 +65,19 @@ func (d *Driver) BeginWait(ofUser bool) {
 		k.ofUser = ofUser
 		k.watch(time.Millisecond)
 	}
+}
+
+func (d *Driver) endWait() {
+	if k := d.drainer.Load(); k != nil {
+		k.resumedAt = monotonic.Nanos()
+	}
+}
+
+// isBehind reports whether the socket may have input that has waited.
+func (k *drainer) isBehind() bool {
+	d := k.d
+	resumed := max(k.resumedAt, d.reading.Last())
+	return k.waited.Load() && (d.active || d.suspended || monotonic.Nanos()-resumed < int64(time.Second))
 }
 
 // account selects its owner as late as possible, because the limits can change.
@@ -166,8 +182,7 @@ func (k *drainer) checkStall(now int64) {
 // whether the client has closed it. complete is false if there was no memory for all of it.
 func (d *Driver) AfterReadAhead(f func(complete bool)) {
 	k := d.drainer.Load()
-	waits := d.active || monotonic.Nanos()-d.reading.Last() < int64(time.Second)
-	if k == nil || !k.waited.Load() || !waits || d.Detached() || d.Draining() {
+	if k == nil || !k.isBehind() || d.Detached() || d.Draining() {
 		f(true)
 		return
 	}

@@ -75,12 +75,14 @@ func (d *Driver) Stopped() bool { return d.suspended || d.phase == ended || d.fa
 func (d *Driver) Suspend() {
 	d.suspended = true
 	d.Outbox.Pause(pauseSuspended)
+	d.BeginWait(false)
 }
 
 // Unsuspend runs f as Post does, and continues with the input.
 func (d *Driver) Unsuspend(f func()) {
 	d.Post(func() {
 		d.suspended = false
+		d.endWait()
 		d.Outbox.Resume(pauseSuspended)
 		f()
 		d.Feed(nil)

@@ -1,0 +1,64 @@
+package quota
+
+import (
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+
+	wire "github.com/firemq/firemq/internal/frames/mqtt"
+	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/quota"
+)
+
+// connectMQTT does not wait for the response.
+func (r rig) connectMQTT(id string) net.Conn {
+	socket := r.socket("mqtt")
+	const cleanWithKeepAlive60 = "\x00\x04MQTT\x04\x02\x00\x3c"
+	r.write(socket, wire.Packet(wire.V311, wire.TypeConnect, fmt.Appendf(nil, "%s\x00%c%s", cleanWithKeepAlive60, len(id), id), nil, nil))
+	return socket
+}
+
+// lastPackets returns numbered messages for the topic q, and a DISCONNECT.
+func lastPackets(first, count, size int) (b []byte) {
+	for i := range count {
+		b = append(b, wire.Packet(wire.V311, wire.TypePublish, fmt.Appendf(nil, "\x00\x01q%-*d", size, first+i), nil, nil)...)
+	}
+	return append(b, wire.TypeDisconnect, 0)
+}
+
+// publishAndHalfClose cannot cause a reset, so the broker receives all messages.
+func (r rig) publishAndHalfClose(socket net.Conn, first, count, size int) {
+	r.write(socket, lastPackets(first, count, size))
+	must.Succeed(r.t, socket.(*net.TCPConn).CloseWrite())
+}
+
+func (r rig) awaitConnections(n int) {
+	r.t.Helper()
+	must.Eventually(r.t, fmt.Sprint(n, " connections"), func() bool { return int(r.usage().Connections) == n })
+}
+
+func TestWaitingTakeoversKeepTheirMessagesInOrder(t *testing.T) {
+	const runs, each = 6, 100
+	r := start(t, 1)
+	r.declare("q", nil)
+	r.setLimit(quota.MaxRate, 1)
+	for run := range runs {
+		socket := r.connectMQTT("sensor")
+		r.awaitConnections(run + 1)
+		r.publishAndHalfClose(socket, run*each, each, 1)
+		must.Eventually(t, "the first message", func() bool { return r.length("q") > 0 })
+	}
+	r.setLimit(quota.MaxRate, 1000)
+	r.awaitDrained()
+	if r.expectLength("q", runs*each); t.Failed() {
+		return
+	}
+	_, ch := r.dial("")
+	deliveries := must.Get(ch.Consume("q", "", true, false, false, false, nil))(t)
+	for i := range runs * each {
+		if got := strings.TrimSpace(string(must.Receive(t, deliveries).Body)); got != fmt.Sprint(i) {
+			t.Fatalf("message %s is at position %d", got, i)
+		}
+	}
+}
