@@ -34,6 +34,7 @@ type account struct {
 	connections int           // of a user, with internal ones; guarded by Usage.mu
 
 	limitedBytes atomic.Int64 // of a vhost; see holdAtLimit
+	closed       closedCounts
 }
 
 func newUsage(b *Broker) *Usage {

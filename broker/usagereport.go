@@ -180,14 +180,16 @@ func messageTraffic(s *MessageStats) usage.Traffic {
 func (r *usageReport) addLimits(users map[string]*account) {
 	for v, out := range r.vhosts {
 		out.SetLimits(v.account.limits.Status(), r.b.VHostLimits(v.name), map[string]int{
-			quota.MaxConnections: out.Connections, quota.MaxQueues: out.Queues,
+			quota.MaxConnections: v.account.openConns(out.Connections), quota.MaxQueues: out.Queues,
 			quota.MaxExchanges: out.Exchanges, quota.MaxBindings: out.Bindings, quota.MaxConsumers: v.account.limits.Consumers(),
 		})
 	}
 	for name, a := range users {
 		if user, stored := r.b.users.User(name); stored {
 			out := r.owners[a]
-			out.SetLimits(a.limits.Status(), user.Limits, map[string]int{quota.MaxConnections: out.Connections, quota.MaxChannels: out.Channels})
+			out.SetLimits(a.limits.Status(), user.Limits, map[string]int{
+				quota.MaxConnections: a.openConns(out.Connections), quota.MaxChannels: a.openChannels(out.Channels),
+			})
 		}
 	}
 	// Internal connections and changes of users also create accounts.

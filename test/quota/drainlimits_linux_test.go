@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	amqp "github.com/rabbitmq/amqp091-go"
+
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/quota"
@@ -60,5 +62,43 @@ func TestWaitingTakeoversKeepTheirMessagesInOrder(t *testing.T) {
 		if got := strings.TrimSpace(string(must.Receive(t, deliveries).Body)); got != fmt.Sprint(i) {
 			t.Fatalf("message %s is at position %d", got, i)
 		}
+	}
+}
+
+func TestClosedConnectionsLeaveTheirSlots(t *testing.T) {
+	const slots = 3
+	for _, limit := range []string{"vhost-limits/%2F/max-connections", "user-limits/guest/max-connections", "user-limits/guest/max-channels"} {
+		t.Run(limit, func(t *testing.T) {
+			r := start(t, 1)
+			r.declare("q", nil)
+			r.setLimit(quota.MaxRate, 1)
+			r.API.Call(t, "PUT", "/api/"+limit, fmt.Sprintf(`{"value":%d}`, slots))
+			for i := range slots {
+				r.publishAndHalfClose(r.connectMQTT(fmt.Sprint(i)), 0, 200, 1)
+			}
+			r.awaitConnections(slots)
+			logIn := func() bool {
+				conn, err := amqp.Dial(r.AMQPURL)
+				if err != nil {
+					return false
+				}
+				t.Cleanup(func() { conn.Close() })
+				if _, err = conn.Channel(); err != nil {
+					conn.Close()
+				}
+				return err == nil
+			}
+			for range slots {
+				must.Eventually(t, "a free slot", logIn)
+			}
+			if logIn() {
+				t.Error("the limit does not apply while connections drain")
+			}
+			r.setLimit(quota.MaxRate, -1)
+			r.awaitConnections(slots)
+			if logIn() {
+				t.Error("the limit does not apply after connections have drained")
+			}
+		})
 	}
 }

@@ -142,6 +142,7 @@ func (k *drainer) Closed() {
 		return
 	}
 	k.closed.Store(true)
+	d.b.Usage().ExcludeClosed(d.conn)
 	k.movedAt = monotonic.Nanos()
 	d.OnDrained() // the outbox never drains again
 	if p, ok := d.proto.(interface{ OutputEnded() }); ok {
