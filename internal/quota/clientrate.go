@@ -18,6 +18,7 @@ type pacing struct {
 	shares      *[2][len(rateNames)]Share // by owner; nil until it has had a limit
 	slowedUntil int64                     // see Slowed
 	turnAt      int64                     // up to which NextTurn has counted the wait
+	delayedBy   *Owner                    // whose rate has last delayed a message or the login; or nil
 
 	throttled atomic.Bool // changes under Client.mu, like timer
 	timer     *time.Timer
@@ -68,6 +69,7 @@ func (c *Client) book(now int64) (longest time.Duration, counter *atomic.Int64) 
 		for j := range c.shares[i] {
 			if delay := c.shares[i][j].Delay(now); delay > longest {
 				longest, counter = delay, &o.throttled[j]
+				c.delayedBy = o
 			}
 		}
 	}

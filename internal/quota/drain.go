@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// A closed connection drains while its input waits for a limit. These bounds apply to each owner.
+// A closed connection drains while its input waits for a limit. These bounds apply to each owner. Only
+// connections that wait for a rate slow logins. Any other wait may need a consumer to log in.
 const (
 	// From slowDrains on, logins wait. Each such connection takes a turn from the open ones.
 	slowDrains = 16
@@ -18,105 +19,135 @@ const (
 
 // drains is an owner's account of the input that its connections keep.
 type drains struct {
-	mu                     sync.Mutex // a leaf
-	closed, running        int        // connections; the others of closed wait for their login
-	openBytes, closedBytes int64
-	maxBytes               int64 // of closedBytes; half of it slows logins, and bounds openBytes
-	lastLogin              int64
+	mu                      sync.Mutex // a leaf
+	open, closed, throttled drainSum   // throttled is the part of closed that waits for a rate
+	maxBytes                int64      // of closed; half of it bounds open, and throttled for logins
+	lastLogin               int64
+}
+
+type drainSum struct{ conns, bytes int64 }
+
+func (s *drainSum) add(sign, bytes int64) {
+	s.conns += sign
+	s.bytes += sign * bytes
 }
 
 // MayLogIn reports whether the closed connections of the client's vhost and user leave room for it.
 // now is from monotonic.Nanos.
 func (c *Client) MayLogIn(now int64) bool {
-	return c.owners[1].drains.mayLogIn(now) && c.owners[0].drains.mayLogIn(now)
+	for _, o := range [...]*Owner{c.owners[1], c.owners[0]} {
+		if !o.drains.mayLogIn(now) {
+			c.delayedBy = o
+			return false
+		}
+	}
+	return true
 }
 
 func (all *drains) mayLogIn(now int64) bool {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	switch {
-	case all.running >= stopDrains || all.closedBytes > all.maxBytes/2:
+	case all.stopsLogins():
 		return false
-	case all.running >= slowDrains && now-all.lastLogin < int64(loginInterval):
+	case all.throttled.conns >= slowDrains && now-all.lastLogin < int64(loginInterval):
 		return false
 	}
 	all.lastLogin = now
 	return true
 }
 
-// Drain is one connection's part of that account. It belongs to the connection's reader.
+// stopsLogins requires mu.
+func (all *drains) stopsLogins() bool {
+	return all.throttled.conns >= stopDrains || all.throttled.bytes > all.maxBytes/2
+}
+
+// Drain is one connection's part of such an account. It belongs to the connection's reader.
 type Drain struct {
-	all             *drains
-	size            int64
-	closed, running bool
+	client   *Client
+	maxBytes int64
+
+	all               *drains // nil before the first Update
+	size              int64
+	closed, throttled bool
 }
 
-// NewDrain selects the owner whose limit makes the client wait, so that no other owner is slowed.
-// ofUser selects the user, for a quota that this package does not know.
-func (c *Client) NewDrain(maxBytes int64, ofUser bool) *Drain {
-	owner, user := c.owners[0], c.owners[1]
-	if ofUser || owner.current() == &noLimits || user.current().rates != noLimits.rates {
-		owner = user
-	}
-	all := &owner.drains
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	all.maxBytes = maxBytes
-	return &Drain{all: all}
+// DrainState is what a connection's session knows of its wait.
+type DrainState struct {
+	Bytes   int  // of input in memory
+	Closed  bool // by the client
+	Held    bool // it waits for its login, for another connection or for the end of an alarm
+	OwnRate bool // it has waited for a rate of the user that this package does not know
 }
 
-// Hold sets the bytes that the connection keeps, and reports whether its owner is within its bound.
-func (d *Drain) Hold(size int) bool {
-	all := d.all
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	change := int64(size) - d.size
-	d.size = int64(size)
-	if d.closed {
-		all.closedBytes += change
-		return change <= 0 || all.closedBytes <= all.maxBytes
+// NewDrain returns a Drain that counts nothing yet. maxBytes is the bound for each owner.
+func (c *Client) NewDrain(maxBytes int64) *Drain { return &Drain{client: c, maxBytes: maxBytes} }
+
+// cause returns the owner whose limit makes the client wait, so that no other owner is affected.
+func (c *Client) cause(ownRate bool) (o *Owner, isRate bool) {
+	vhost, user := c.owners[0], c.owners[1]
+	switch {
+	case c.BlockedBy() != nil:
+		return vhost, false
+	case c.delayedBy != nil:
+		return c.delayedBy, true
+	case ownRate || vhost.current() == &noLimits:
+		return user, ownRate
 	}
-	all.openBytes += change
-	return all.openBytes < all.maxBytes/2
+	return vhost, false
 }
 
-// Close counts the connection as closed, and reports whether its owner is within its bounds.
-func (d *Drain) Close(loggedIn bool) bool {
-	all := d.all
+// Update counts the connection against the present cause of its wait, and reports whether that owner is
+// within its bounds. A closed connection fails only when it adds to the excess.
+func (d *Drain) Update(s DrainState) bool {
+	owner, isRate := d.client.cause(s.OwnRate)
+	all, size := &owner.drains, int64(s.Bytes)
+	if all != d.all {
+		d.Release()
+	}
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	d.closed, d.running = true, loggedIn
-	all.closed++
-	if loggedIn {
-		all.running++
+	joins, grows := d.all == nil || !d.closed, size > d.size
+	d.count(-1)
+	all.maxBytes = d.maxBytes
+	d.all, d.size, d.closed, d.throttled = all, size, s.Closed, s.Closed && isRate && !s.Held
+	d.count(1)
+	switch {
+	case !d.closed:
+		return all.open.bytes < all.maxBytes/2
+	case joins && all.closed.conns > maxDrains:
+		return false
 	}
-	all.openBytes -= d.size
-	all.closedBytes += d.size
-	return all.closed <= maxDrains && (d.size == 0 || all.closedBytes <= all.maxBytes)
+	return size == 0 || !joins && !grows || all.closed.bytes <= all.maxBytes
 }
 
-// Start is MayLogIn for a closed connection. It leaves room for the logins of open ones.
-func (d *Drain) Start() bool {
-	all := d.all
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	if all.running < slowDrains/2 {
-		d.running = true
-		all.running++
+// count adds or subtracts the connection. drains.mu must be held.
+func (d *Drain) count(sign int64) {
+	switch {
+	case d.all == nil:
+	case !d.closed:
+		d.all.open.add(sign, d.size)
+	case d.throttled:
+		d.all.throttled.add(sign, d.size)
+		fallthrough
+	default:
+		d.all.closed.add(sign, d.size)
 	}
-	return d.running
+}
+
+// MayStart is MayLogIn for a closed connection. It leaves room for the logins of open ones.
+func (d *Drain) MayStart() bool {
+	d.all.mu.Lock()
+	defer d.all.mu.Unlock()
+	return d.all.throttled.conns < slowDrains/2
 }
 
 // Release ends the connection's use of the account.
 func (d *Drain) Release() {
-	d.Hold(0)
-	all := d.all
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	if d.closed {
-		all.closed--
-	}
-	if d.running {
-		all.running--
+	if all := d.all; all != nil {
+		all.mu.Lock()
+		defer all.mu.Unlock()
+		d.count(-1)
+		d.all = nil
 	}
 }

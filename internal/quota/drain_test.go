@@ -1,12 +1,13 @@
 package quota
 
 import (
+	"log/slog"
 	"testing"
 	"time"
 )
 
 func rateLimited(name string) *Owner {
-	o := NewOwner(name, nil)
+	o := NewOwner(name, slog.New(slog.DiscardHandler))
 	o.Configure(map[string]int{MaxRate: 1}, nil)
 	return o
 }
@@ -17,15 +18,22 @@ func clientOf(vhost, user *Owner) *Client {
 	return c
 }
 
+// throttledBy returns a client that has waited for a rate of one of its owners.
+func throttledBy(cause, vhost, user *Owner) *Client {
+	c := clientOf(vhost, user)
+	c.delayedBy = cause
+	return c
+}
+
 func TestClosedConnectionsSlowAndThenStopLogins(t *testing.T) {
 	vhost, user := rateLimited("vhost"), NewOwner("user", nil)
-	c, now := clientOf(vhost, user), int64(time.Hour)
+	c, now := throttledBy(vhost, vhost, user), int64(time.Hour)
 	var all []*Drain
 	loginsPerSecond := func(closed int) (n int) {
 		for len(all) < closed {
-			d := c.NewDrain(1000, false)
+			d := c.NewDrain(1000)
 			all = append(all, d)
-			if fits := d.Close(true); fits != (len(all) <= maxDrains) {
+			if fits := d.Update(DrainState{Closed: true}); fits != (len(all) <= maxDrains) {
 				t.Fatalf("connection %d fits: %v", len(all), fits)
 			}
 		}
@@ -53,19 +61,36 @@ func TestClosedConnectionsSlowAndThenStopLogins(t *testing.T) {
 }
 
 func TestKeptInputIsBounded(t *testing.T) {
-	vhost := rateLimited("vhost")
-	c := clientOf(vhost, rateLimited("user"))
-	first, second := c.NewDrain(1000, false), c.NewDrain(1000, false)
-	if !first.Hold(400) || second.Hold(200) || !c.MayLogIn(0) {
+	vhost, user := rateLimited("vhost"), rateLimited("user")
+	c := throttledBy(user, vhost, user)
+	first, second := c.NewDrain(1000), c.NewDrain(1000)
+	closed := func(size int) DrainState { return DrainState{Bytes: size, Closed: true} }
+	if !first.Update(DrainState{Bytes: 400}) || second.Update(DrainState{Bytes: 200}) || !c.MayLogIn(0) {
 		t.Error("open connections must stop at half the bound, and slow no login")
 	}
-	if !first.Close(true) || !second.Close(true) || c.MayLogIn(0) {
+	if !first.Update(closed(400)) || !second.Update(closed(200)) || c.MayLogIn(0) {
 		t.Error("closed connections above half the bound must continue, and stop logins")
 	}
 	if !clientOf(vhost, NewOwner("other", nil)).MayLogIn(0) {
 		t.Error("a user's rate slows another user")
 	}
-	if second.Hold(601) || !first.Hold(399) {
+	if second.Update(closed(700)) || !first.Update(closed(399)) {
 		t.Error("only the connection that exceeds the bound must fail")
+	}
+}
+
+func TestDrainFollowsTheCauseOfItsWait(t *testing.T) {
+	vhost, user := rateLimited("vhost"), rateLimited("user")
+	c := throttledBy(user, vhost, user)
+	d, state := c.NewDrain(1000), DrainState{Bytes: 600, Closed: true}
+	if !d.Update(state) || c.MayLogIn(0) {
+		t.Error("a wait for a rate must stop logins")
+	}
+	c.blockedBy.Store(new(Space))
+	if !d.Update(state) || !c.MayLogIn(0) || user.drains.closed != (drainSum{}) {
+		t.Error("a wait for space must stop no login, and not count against the user")
+	}
+	if c.NewDrain(1000).Update(state) {
+		t.Error("a wait for space must stay bounded")
 	}
 }

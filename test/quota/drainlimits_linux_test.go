@@ -2,6 +2,7 @@ package quota
 
 import (
 	"fmt"
+	"io"
 	"net"
 	"strings"
 	"testing"
@@ -101,4 +102,52 @@ func TestClosedConnectionsLeaveTheirSlots(t *testing.T) {
 			}
 		})
 	}
+}
+
+// closeMany leaves more draining connections than stop all logins under a rate.
+func (r rig) closeMany(each int) (connections int) {
+	sockets := make([]net.Conn, 80)
+	for i := range sockets {
+		sockets[i] = r.connectMQTT(fmt.Sprint(i))
+		must.Get(io.ReadFull(sockets[i], make([]byte, 4)))(r.t)
+	}
+	for _, socket := range sockets {
+		r.publishAndHalfClose(socket, 0, each, 1)
+	}
+	return len(sockets)
+}
+
+// A login that waited for the draining connections would succeed only after their input was dropped.
+func TestFullSpaceDelaysNoLogin(t *testing.T) {
+	for _, limit := range []string{quota.MaxBytes, quota.PrefixBytes + "q"} {
+		t.Run(limit, func(t *testing.T) {
+			r := start(t, 1)
+			r.declare("q", nil)
+			r.API.Call(t, "PUT", "/api/user-limits/guest/"+quota.MaxRate, `{"value":1000000}`)
+			r.setLimit(limit, 0)
+			r.setLimit(quota.MaxConnections, 80)
+			sent := 3 * r.closeMany(3)
+			for range 20 {
+				for _, vhost := range []string{"", "payments"} {
+					must.Eventually(t, "a login", func() bool {
+						conn, err := amqp.DialConfig(r.AMQPURL, amqp.Config{Vhost: vhost})
+						return err == nil && conn.Close() == nil
+					})
+				}
+			}
+			r.setLimit(limit, -1)
+			r.awaitDrained()
+			r.expectLength("q", sent)
+		})
+	}
+}
+
+func TestVHostRateDelaysNoLoginToAnotherVHost(t *testing.T) {
+	r := start(t, 1)
+	r.declare("q", nil)
+	r.API.Call(t, "PUT", "/api/user-limits/guest/"+quota.MaxRate, `{"value":1000000}`)
+	r.setLimit(quota.MaxRate, 1)
+	r.closeMany(200)
+	must.Eventually(t, "a second of draining", func() bool { return r.usage().Messages > 2 })
+	r.dial("payments")
 }

@@ -29,8 +29,8 @@ type drainer struct {
 	d     *Driver     // immutable
 	input drain.Input // immutable
 
-	share      *quota.Drain // see account
-	ofUser     bool         // see quota.Client.NewDrain
+	share      *quota.Drain // nil before account
+	ownRate    bool         // see BeginWait
 	buffered   int
 	grew, full bool // while reading ahead
 	afterAhead []func(complete bool)
@@ -59,11 +59,18 @@ func (d *Driver) KeepInput() {
 	}
 }
 
-// BeginWait precedes a wait under a limit. ofUser says that it is a quota of the user.
-func (d *Driver) BeginWait(ofUser bool) {
-	if k := d.drainer.Load(); k != nil && !k.waited.Swap(true) {
-		k.ofUser = ofUser
+// BeginWait precedes a wait under a limit. ownRate says that the protocol has a rate for the user.
+func (d *Driver) BeginWait(ownRate bool) {
+	k := d.drainer.Load()
+	if k == nil {
+		return
+	}
+	k.ownRate = k.ownRate || ownRate
+	if !k.waited.Swap(true) {
 		k.watch(time.Millisecond)
+	}
+	if d.Draining() {
+		d.Post(func() { k.account() }) // the caller is within a turn, which a discard would disturb
 	}
 }
 
@@ -80,12 +87,21 @@ func (k *drainer) isBehind() bool {
 	return k.waited.Load() && (d.active || d.suspended || monotonic.Nanos()-resumed < int64(time.Second))
 }
 
-// account selects its owner as late as possible, because the limits can change.
-func (k *drainer) account() *quota.Drain {
+// account updates the connection's share of the bounds, and reports whether it fits. A closed
+// connection that does not fit loses its input.
+func (k *drainer) account() bool {
+	d := k.d
 	if k.share == nil {
-		k.share = k.d.conn.Limits().NewDrain(k.d.b.Budget().DrainBytes(), k.ofUser)
+		k.share = d.conn.Limits().NewDrain(d.b.Budget().DrainBytes())
 	}
-	return k.share
+	fits := k.share.Update(quota.DrainState{
+		Bytes: k.buffered, Closed: d.Draining(), OwnRate: k.ownRate,
+		Held: k.loginWaits.Load() || d.suspended || d.b.Alarmed(),
+	})
+	if !fits && d.Draining() {
+		d.discard(causeBound)
+	}
+	return fits
 }
 
 // KeepsInput reports whether KeepInput has taken effect.
@@ -128,10 +144,7 @@ func (k *drainer) Buffered(size int) bool {
 	}
 	k.grew = k.grew || size > k.buffered
 	k.buffered = size
-	fits := k.account().Hold(size)
-	if !fits && k.d.Draining() {
-		k.d.discard(causeBound)
-	}
+	fits := k.account()
 	k.full = k.full || !fits
 	return fits
 }
@@ -148,9 +161,7 @@ func (k *drainer) Closed() {
 	if p, ok := d.proto.(interface{ OutputEnded() }); ok {
 		p.OutputEnded()
 	}
-	if !k.account().Close(!k.loginWaits.Load()) {
-		d.discard(causeBound)
-	}
+	k.account()
 	k.endReadAhead()
 }
 
@@ -168,6 +179,7 @@ func (k *drainer) tick(now int64) bool {
 
 func (k *drainer) checkStall(now int64) {
 	d := k.d
+	k.account()
 	full := d.BlockedBy()
 	throttled := d.reading.Reasons()&uint32(broker.PauseRate) != 0 && full == ""
 	left := k.buffered + len(d.frames)
@@ -191,7 +203,7 @@ func (d *Driver) AfterReadAhead(f func(complete bool)) {
 	if len(k.afterAhead) > 1 {
 		return
 	}
-	k.full = d.b.Alarmed() || !k.account().Hold(k.buffered)
+	k.full = d.b.Alarmed() || !k.account()
 	k.input.ReadAhead(!k.full)
 	k.input.CheckClosed()
 	k.awaitQuiet()
@@ -259,8 +271,9 @@ func (k *drainer) retryLogin() {
 	d := k.d
 	time.AfterFunc(loginRetry, func() {
 		d.Post(func() {
-			if d.Draining() && k.account().Start() || !d.Draining() && d.conn.Limits().MayLogIn(monotonic.Nanos()) {
+			if d.Draining() && k.share.MayStart() || !d.Draining() && d.conn.Limits().MayLogIn(monotonic.Nanos()) {
 				k.endLoginWait()
+				k.account()
 				d.Answered()
 			} else {
 				k.retryLogin()
