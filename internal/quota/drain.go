@@ -22,7 +22,7 @@ type drains struct {
 	mu                      sync.Mutex // a leaf
 	open, closed, throttled drainSum   // throttled is the part of closed that waits for a rate
 	maxBytes                int64      // of closed; half of it bounds open, and throttled for logins
-	lastLogin               int64
+	lastLogin, loggedAt     int64
 }
 
 type drainSum struct{ conns, bytes int64 }
@@ -35,9 +35,10 @@ func (s *drainSum) add(sign, bytes int64) {
 // MayLogIn reports whether the closed connections of the client's vhost and user leave room for it.
 // now is from monotonic.Nanos.
 func (c *Client) MayLogIn(now int64) bool {
-	for _, o := range [...]*Owner{c.owners[1], c.owners[0]} {
-		if !o.drains.mayLogIn(now) {
+	for i, kind := range [...]string{"vhost", "user"} {
+		if o := c.owners[i]; !o.drains.mayLogIn(now) {
 			c.delayedBy = o
+			o.warnOfSlowLogins(kind, now)
 			return false
 		}
 	}
@@ -55,6 +56,33 @@ func (all *drains) mayLogIn(now int64) bool {
 	}
 	all.lastLogin = now
 	return true
+}
+
+func (o *Owner) warnOfSlowLogins(kind string, now int64) {
+	all := &o.drains
+	all.mu.Lock()
+	throttled := all.throttled
+	warn := all.loggedAt == 0 || now-all.loggedAt > int64(logInterval)
+	if warn {
+		all.loggedAt = now
+	}
+	all.mu.Unlock()
+	if warn {
+		o.log.Warn("logins are slowed because closed connections still have messages that wait for a publish rate; "+
+			"publish more slowly, use confirms, or raise the limit",
+			kind, o.name, "draining_connections", throttled.conns, "draining_bytes", throttled.bytes)
+	}
+}
+
+// slowingLogins returns the number of closed connections that wait for a rate if they slow logins, and
+// otherwise 0.
+func (all *drains) slowingLogins() int {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	if all.throttled.conns < slowDrains && !all.stopsLogins() {
+		return 0
+	}
+	return int(all.throttled.conns)
 }
 
 // stopsLogins requires mu.

@@ -162,6 +162,7 @@ type Status struct {
 	Blocked    int           // the connections that wait for space
 	LowReserve bool          // consumers that also publish may have to wait too
 	Throttled  time.Duration // for which connections have waited for a rate, in total
+	Draining   int           // the closed connections that wait for a rate, if they slow logins
 }
 
 // Status lists the owner's spaces and rates in no order.
@@ -174,7 +175,8 @@ func (o *Owner) Status() (list []Status) {
 		if r != nil {
 			list = append(list, Status{
 				Name: rateNames[i], Max: int64(r.perSecond), Throttled: time.Duration(o.throttled[i].Load()),
-				Reached: r.Take(0, monotonic.Nanos()-int64(Burst/2)) > 0, // most of the burst is used
+				Reached:  r.Take(0, monotonic.Nanos()-int64(Burst/2)) > 0, // most of the burst is used
+				Draining: o.drains.slowingLogins(),
 			})
 		}
 	}

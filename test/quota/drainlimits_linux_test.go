@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -150,4 +151,21 @@ func TestVHostRateDelaysNoLoginToAnotherVHost(t *testing.T) {
 	r.closeMany(200)
 	must.Eventually(t, "a second of draining", func() bool { return r.usage().Messages > 2 })
 	r.dial("payments")
+}
+
+func TestSlowedLoginsAreExplained(t *testing.T) {
+	r := start(t, 1)
+	r.declare("q", nil)
+	r.setLimit(quota.MaxRate, 1)
+	closed := r.closeMany(200)
+	r.expectDiagnosis(fmt.Sprintf("Logins are slowed, because %d closed connections are still draining.", closed))
+	for i := range 3 {
+		r.connectMQTT(fmt.Sprint("late", i))
+	}
+	r.awaitConnections(closed + 3)
+	r.Stop(t)
+	warning := regexp.MustCompile(`WARN.*logins are slowed.*raise the limit.* vhost=/ draining_connections=80 `)
+	if n := len(warning.FindAllString(r.Output(), -1)); n != 1 {
+		t.Errorf("the log has %d warnings:\n%s", n, r.Output())
+	}
 }

@@ -92,7 +92,10 @@ func describeLimit(l quota.Status, f *api.Finding, fix *advice) {
 		f.Code = "publish-rate-limited"
 		effect = "its publishers are throttled"
 		f.Cause = fmt.Sprintf("The limit is %s per second. Publishers have waited for %s in total.", rate, lasted(l.Throttled))
-		fix.say("No message is lost.")
+		if l.Draining > 0 {
+			f.Cause += fmt.Sprintf(" Logins are slowed, because %s still draining.", count(l.Draining, "closed connection is", "closed connections are"))
+		}
+		fix.say("Use publisher confirms, because a client that disconnects while it is throttled can lose its last messages.")
 	case quota.CountsBytes(l.Name):
 		effect = "its publishers are blocked"
 		if l.Name != quota.MaxBytes {

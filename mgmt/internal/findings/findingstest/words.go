@@ -145,7 +145,7 @@ var findings = map[string]words{
 		`Check the clients for leaked connections. To raise the limit, run "firemq ctl set-user-limit etl max-connections NUMBER".`},
 	"publish-rate-limited": {api.Note, "user", `The user has reached its limit max-publish-rate, so its publishers are throttled\.`,
 		`The limit is 5 messages per second\. Publishers have waited for 60 seconds in total\.`,
-		`No message is lost. To raise the limit, run "firemq ctl set-user-limit etl max-publish-rate NUMBER".`},
+		`Use publisher confirms, because a client that disconnects while it is throttled can lose its last messages. To raise the limit, run "firemq ctl set-user-limit etl max-publish-rate NUMBER".`},
 	"compaction-behind": {api.Warning, "node", `The journal uses more disk space than expected\.`,
 		`It uses ` + size + ` for ` + size + ` of live messages\. A backup keeps old segments, or compaction is lagging or lacks disk space\.`,
 		"If this persists for more than a minute, check the broker log for journal errors, and check free disk space."},
