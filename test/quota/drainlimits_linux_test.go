@@ -16,10 +16,12 @@ import (
 )
 
 // connectMQTT does not wait for the response.
-func (r rig) connectMQTT(id string) net.Conn {
+func (r rig) connectMQTT(id string) net.Conn { return r.connectMQTTWith(id, 120) }
+
+func (r rig) connectMQTTWith(id string, keepAlive byte) net.Conn {
 	socket := r.socket("mqtt")
-	const cleanWithKeepAlive60 = "\x00\x04MQTT\x04\x02\x00\x3c"
-	r.write(socket, wire.Packet(wire.V311, wire.TypeConnect, fmt.Appendf(nil, "%s\x00%c%s", cleanWithKeepAlive60, len(id), id), nil, nil))
+	body := fmt.Appendf(nil, "\x00\x04MQTT\x04\x02\x00%c\x00%c%s", keepAlive, len(id), id)
+	r.write(socket, wire.Packet(wire.V311, wire.TypeConnect, body, nil, nil))
 	return socket
 }
 
@@ -167,5 +169,43 @@ func TestSlowedLoginsAreExplained(t *testing.T) {
 	warning := regexp.MustCompile(`WARN.*logins are slowed.*raise the limit.* vhost=/ draining_connections=80 `)
 	if n := len(warning.FindAllString(r.Output(), -1)); n != 1 {
 		t.Errorf("the log has %d warnings:\n%s", n, r.Output())
+	}
+}
+
+// closeWithoutReadAhead closes a client whose input exceeds the broker's socket buffer, while another
+// client has used up the memory for reading ahead. It returns when the broker has ended both.
+func (r rig) closeWithoutReadAhead(keepAlive byte) (sent int) {
+	const first, second, size, perSecond = 2000, 100, 10_000, 10
+	r.declare("q", nil)
+	r.setLimit(quota.MaxRate, perSecond)
+	awaitSeconds := func(n int64) {
+		goal := r.usage().Messages + n*perSecond
+		must.Eventually(r.t, "more messages", func() bool { return r.usage().Messages > goal })
+	}
+	open := r.connectMQTTWith("open", 1)
+	go io.Copy(io.Discard, open)
+	go open.Write(lastPackets(0, first, size))
+	awaitSeconds(2)
+	closed := r.connectMQTTWith("closed", keepAlive)
+	must.Get(io.ReadFull(closed, make([]byte, 4)))(r.t)
+	r.write(closed, lastPackets(0, second, size))
+	closed.Close()
+	awaitSeconds(4)
+	r.setLimit(quota.MaxRate, -1)
+	r.awaitDrained()
+	return first + second
+}
+
+func TestHeartbeatIsPostponedAfterAnIncompleteReadAhead(t *testing.T) {
+	r := start(t, 1, "--memory-limit", "128MiB")
+	r.expectLength("q", r.closeWithoutReadAhead(120))
+}
+
+func TestResetDuringAWaitIsLogged(t *testing.T) {
+	r := start(t, 1, "--memory-limit", "128MiB")
+	r.closeWithoutReadAhead(1)
+	r.Stop(t)
+	if log := r.Output(); !regexp.MustCompile(`WARN.*its last messages are probably lost.*connection_name=closed .* vhost=/ `).MatchString(log) {
+		t.Errorf("the log does not report the loss:\n%s", log)
 	}
 }

@@ -227,6 +227,7 @@ func (d *Driver) replay() {
 		return
 	}
 	d.reset()
+	d.endWait()
 	d.refreshLimits()
 	d.frames = frames[:0] // frames that are deferred again move to the front
 	d.replayFrames(frames[:at])

@@ -1,7 +1,10 @@
 package driver
 
 import (
+	"errors"
+	"math"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/firemq/firemq/broker"
@@ -22,6 +25,8 @@ const (
 	quietTime = 200 * time.Millisecond
 	// loginRetry is how soon a waiting login notices that there is room.
 	loginRetry = 100 * time.Millisecond
+	// heartbeatMargin is how long before the end of the client's interval a postponed heartbeat is due.
+	heartbeatMargin = 2 * time.Second
 )
 
 // drainer is the drain.Session of a Driver. The reader owns the fields that are not atomic.
@@ -40,6 +45,10 @@ type drainer struct {
 	// In monotonic.Nanos.
 	movedAt   int64 // the last progress
 	resumedAt int64 // the end of the last wait
+	behindAt  int64 // the first of the waits that have followed each other since
+
+	closedBehind bool // the client closed the connection while its input waited
+	mayHaveReset bool // a heartbeat has followed an incomplete read-ahead
 
 	waited     atomic.Bool // see BeginWait
 	closed     atomic.Bool // by the client
@@ -66,6 +75,9 @@ func (d *Driver) BeginWait(ownRate bool) {
 		return
 	}
 	k.ownRate = k.ownRate || ownRate
+	if now := monotonic.Nanos(); now-k.resumedAt > int64(time.Second) {
+		k.behindAt = now
+	}
 	if !k.waited.Swap(true) {
 		k.watch(time.Millisecond)
 	}
@@ -154,6 +166,7 @@ func (k *drainer) Closed() {
 	if d.Detached() {
 		return
 	}
+	k.closedBehind = k.isBehind()
 	k.closed.Store(true)
 	d.b.Usage().ExcludeClosed(d.conn)
 	k.movedAt = monotonic.Nanos()
@@ -237,17 +250,37 @@ func (d *Driver) SetConfirms() { d.confirms.Store(true) }
 
 // heartbeat does not write to a client that may have closed the connection; see package drain.
 func (d *Driver) heartbeat() {
-	if k := d.drainer.Load(); k == nil || !k.waited.Load() || d.confirms.Load() || d.waiting.Load() {
+	k := d.drainer.Load()
+	if k == nil || !k.waited.Load() || d.confirms.Load() || d.waiting.Load() {
 		d.proto.Heartbeat()
 		return
 	}
 	d.Post(func() {
-		d.AfterReadAhead(func(bool) {
-			if !d.Draining() {
+		d.AfterReadAhead(func(complete bool) {
+			if !d.Draining() && (complete || !k.mayPostponeHeartbeat()) {
+				k.mayHaveReset = !complete
 				d.proto.Heartbeat()
 			}
 		})
 	})
+}
+
+// mayPostponeHeartbeat reports whether a client that is still connected tolerates more silence.
+func (k *drainer) mayPostponeHeartbeat() bool {
+	d, now := k.d, monotonic.Nanos()
+	if halfInterval := d.sendAfter.Load(); halfInterval != math.MaxInt64 {
+		return (now-d.LastWrite()+int64(heartbeatMargin))/2 < halfInterval
+	}
+	// The client pings after a keepalive without input or without output. From then on, a ping can wait
+	// unread at any time; see reassure.
+	keepAlive := d.timeout.Load() / 3 * 2
+	return now-min(k.behindAt, d.LastWrite()) < keepAlive
+}
+
+// mayHaveLostInput reports whether a connection that ends with err was reset while its input waited.
+func (d *Driver) mayHaveLostInput(err error) bool {
+	k := d.drainer.Load()
+	return k != nil && k.closedBehind && (k.mayHaveReset || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
 }
 
 // slowLogin withholds the response to the login, and all publishes, while the vhost or the user has

@@ -165,7 +165,11 @@ func (d *Driver) Ended() bool { return d.phase == ended }
 // OnClose implements session.Session.
 func (d *Driver) OnClose(err error) {
 	if d.phase == open {
-		d.LogEnd(slog.LevelWarn, "connection lost", "error", err)
+		text := "connection lost"
+		if d.mayHaveLostInput(err) {
+			text = "connection reset while it waited for a limit; its last messages are probably lost; use confirms to detect that"
+		}
+		d.LogEnd(slog.LevelWarn, text, "error", err)
 	}
 	d.stop()
 	d.unregister()
