@@ -472,6 +472,9 @@ func (c *Conn) disconnect(err error) error {
 
 // finish ends the session of a disconnected connection.
 func (c *Conn) finish(err error) {
+	if k := c.keeper.Load(); k != nil {
+		k.dropReads()
+	}
 	c.dropCarry()
 	if c.decoding != nil {
 		c.decoding.release()

@@ -1,7 +1,6 @@
 package loop
 
 import (
-	"bytes"
 	"errors"
 	"io"
 	"net"
@@ -9,6 +8,7 @@ import (
 
 	"github.com/firemq/firemq/internal/drain"
 	"github.com/firemq/firemq/internal/forwarded"
+	"github.com/firemq/firemq/pool"
 )
 
 // KeepInput lets the session process its waiting input after the client has closed the connection.
@@ -30,8 +30,9 @@ type keeper struct {
 
 	// Owned by the reader.
 	session   drain.Session
-	reads     [][]byte
-	announced bool // Session.Closed was called
+	reads     []*pool.Buf // pooled, because a burst of dropped input would be too much garbage
+	taken     int         // bytes of reads[0] that the session has
+	announced bool        // Session.Closed was called
 
 	// Guarded by Conn.ctl. Only the reader changes size and draining.
 	size      int   // of reads
@@ -93,6 +94,8 @@ func (k *keeper) socketRate(allowed rate) rate {
 		k.conn.post(k.pass)
 	}
 	switch {
+	case k.ahead && k.cause == nil && k.size < mostRead:
+		return readLittle // many connections can begin at once, before any has reported its size
 	case k.ahead || k.cause != nil:
 		return readMost
 	case k.size > 0:
@@ -107,7 +110,9 @@ func (k *keeper) keep(b []byte) bool {
 	c.ctl.Lock()
 	keeps := len(b) > 0 && (k.size > 0 || k.ahead || k.cause != nil) && !c.closing.Load()
 	if keeps {
-		k.reads = append(k.reads, bytes.Clone(b))
+		read := pool.Get(len(b), pool.Receiving)
+		read.B = read.B[:copy(read.B, b)]
+		k.reads = append(k.reads, read)
 		k.size += len(b)
 		c.setRate()
 	}
@@ -122,9 +127,10 @@ func (k *keeper) keep(b []byte) bool {
 func (k *keeper) pass() {
 	c := k.conn
 	c.ctl.Lock()
-	b := k.take()
+	b, read := k.take()
 	c.ctl.Unlock()
-	if len(b) > 0 {
+	if read != nil {
+		defer read.Release()
 		k.session.Buffered(k.size)
 		c.got.Store(true) // the client's heartbeats wait behind this input
 		c.deliver(b)
@@ -135,20 +141,33 @@ func (k *keeper) pass() {
 	c.setRate()
 }
 
-// take requires Conn.ctl.
-func (k *keeper) take() []byte {
+// take returns the next input, and a reference to its buffer. Conn.ctl held.
+func (k *keeper) take() ([]byte, *pool.Buf) {
 	if k.size == 0 || k.allowed == readNone {
-		return nil
+		return nil, nil
 	}
-	b := k.reads[0]
+	read := k.reads[0]
+	b := read.B[k.taken:]
 	if k.allowed == readLittle && len(b) > littleRead {
-		b, k.reads[0] = b[:littleRead], b[littleRead:]
+		b = b[:littleRead]
+		k.taken += littleRead
+		read.Retain()
 	} else {
 		k.reads[0] = nil
-		k.reads = k.reads[1:]
+		k.reads, k.taken = k.reads[1:], 0
 	}
 	k.size -= len(b)
-	return b
+	return b, read
+}
+
+// dropReads is a part of Conn.finish.
+func (k *keeper) dropReads() {
+	k.conn.ctl.Lock()
+	defer k.conn.ctl.Unlock()
+	for _, read := range k.reads {
+		read.Release()
+	}
+	k.reads, k.size = nil, 0
 }
 
 func (k *keeper) pending() bool {
@@ -225,8 +244,7 @@ func (k *keeper) finishIfDrained() {
 	defer c.srv.readers.Done()
 	c.closing.Store(true)
 	c.ctl.Lock()
-	k.draining, k.size = false, 0
-	c.tasks, k.reads = nil, nil
+	k.draining, c.tasks = false, nil
 	err := k.cause
 	c.ctl.Unlock()
 	c.finish(err)

@@ -3,6 +3,8 @@
 package loop
 
 import (
+	"math"
+
 	"golang.org/x/sys/unix"
 
 	"github.com/firemq/firemq/pool"
@@ -38,5 +40,19 @@ func (t *gnetTCP) readRest() {
 		} else {
 			t.receive(buf.B[:n])
 		}
+	}
+}
+
+// passRest lets the session apply its bounds to the result of readRest at once. The loop would otherwise
+// empty the sockets of all clients that have closed together first.
+func (t *gnetTCP) passRest() {
+	if t.mayWait { // another goroutine may be the reader
+		return
+	}
+	k := t.keeper.Load()
+	t.runTask(k.announce)
+	for before := math.MaxInt; k.size > 0 && k.size < before; {
+		before = k.size
+		t.runTask(k.pass)
 	}
 }

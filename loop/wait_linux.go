@@ -106,6 +106,7 @@ func (t *gnetTCP) closed(err error) {
 		t.readRest()
 	}
 	if t.beginDrain(err) {
+		t.passRest()
 		return
 	}
 	err = t.disconnect(err) // gnet closes the socket next

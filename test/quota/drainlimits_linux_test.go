@@ -209,3 +209,26 @@ func TestResetDuringAWaitIsLogged(t *testing.T) {
 		t.Errorf("the log does not report the loss:\n%s", log)
 	}
 }
+
+func TestBurstOfClosingClientsRaisesNoAlarm(t *testing.T) {
+	r := start(t, 1, "--memory-limit", "128MiB")
+	r.declare("q", nil)
+	r.setLimit(quota.MaxRate, 2)
+	sockets := make([]net.Conn, 1000)
+	for i := range sockets {
+		sockets[i] = r.connectMQTTWith(fmt.Sprint(i), 4)
+		must.Get(io.ReadFull(sockets[i], make([]byte, 4)))(t)
+	}
+	packets := lastPackets(0, 2, 120_000)
+	for _, socket := range sockets {
+		go func() {
+			socket.Write(packets) // the broker may drop the connection
+			socket.Close()
+		}()
+	}
+	must.Eventually(t, "the time of several heartbeats", func() bool { return r.usage().Messages > 14 })
+	r.Stop(t)
+	if alarm := regexp.MustCompile(`.*memory alarm.*`).FindString(r.Output()); alarm != "" {
+		t.Error(alarm)
+	}
+}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/drain"
+	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/internal/quota"
 	"github.com/firemq/firemq/session"
@@ -107,13 +108,27 @@ func (k *drainer) account() bool {
 		k.share = d.conn.Limits().NewDrain(d.b.Budget().DrainBytes())
 	}
 	fits := k.share.Update(quota.DrainState{
-		Bytes: k.buffered, Closed: d.Draining(), OwnRate: k.ownRate,
+		Bytes: k.memory(), Closed: d.Draining(), OwnRate: k.ownRate,
 		Held: k.loginWaits.Load() || d.suspended || d.b.Alarmed(),
 	})
 	if !fits && d.Draining() {
 		d.discard(causeBound)
 	}
 	return fits
+}
+
+// memory returns the bytes that count toward the bounds. Those of an open connection limit only reading
+// ahead. A large incomplete frame that is announced has its own bound.
+func (k *drainer) memory() int {
+	d := k.d
+	if !d.Draining() || d.discardCause != "" {
+		return k.buffered
+	}
+	size := k.buffered + cap(d.frames) + cap(d.kept)
+	if d.announced <= flow.LargeMessage {
+		size += d.seen
+	}
+	return size
 }
 
 // KeepsInput reports whether KeepInput has taken effect.

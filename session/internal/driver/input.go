@@ -23,6 +23,7 @@ type input struct {
 	buffered  int    // accounted bytes of that frame
 	announced int    // its size, if it is large
 	suspended bool
+	received  uint16 // bytes since Connect, up to carefulStart
 	// Streaming is for the protocol to set while it consumes a frame in parts. Such a frame cannot
 	// be deferred.
 	Streaming bool
@@ -103,7 +104,9 @@ func (d *Driver) turn(b []byte) (n, want int) {
 	d.incomplete = Pipelined
 	n, size := d.proto.Read(slices.Clip(b), d.seen) // Defer goes by the capacity of a frame
 	if d.conn != nil {
-		d.conn.Received(max(len(b)-d.seen, 0))
+		fresh := max(len(b)-d.seen, 0)
+		d.conn.Received(fresh)
+		d.received = uint16(min(int(d.received)+fresh, carefulStart))
 	}
 	d.proto.EndTurn()
 	d.seen = len(b) - n

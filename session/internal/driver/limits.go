@@ -19,6 +19,9 @@ const (
 	announced = broker.PauseAlarm | broker.PauseQuota
 	// maxReason fits a short string of AMQP 0-9-1, and the smallest frame of AMQP 1.0.
 	maxReason = 255
+	// carefulStart is how many bytes a connection under a limit receives in small reads. If its first
+	// publish waits, the rest of a large read would wait in memory, for each client of a burst.
+	carefulStart = 8 << 10
 )
 
 func (d *Driver) refreshLimits() {
@@ -30,7 +33,7 @@ func (d *Driver) refreshLimits() {
 }
 
 func (d *Driver) syncReadSize() {
-	if slowed := d.limited && d.conn.Limits().Slowed(); slowed != d.slowed {
+	if slowed := d.limited && (d.received < carefulStart || d.conn.Limits().Slowed()); slowed != d.slowed {
 		d.slowed = slowed
 		d.reading.Slowed(slowed)
 	}
