@@ -74,6 +74,11 @@ func TestKeptInputIsBounded(t *testing.T) {
 	if !clientOf(vhost, NewOwner("other", nil)).MayLogIn(0) {
 		t.Error("a user's rate slows another user")
 	}
+	third := c.NewDrain(1000)
+	if third.Update(DrainState{Bytes: 300}) {
+		t.Error("reading ahead must stop before it fills the bound of closed connections")
+	}
+	third.Release()
 	if second.Update(closed(700)) || !first.Update(closed(399)) {
 		t.Error("only the connection that exceeds the bound must fail")
 	}
