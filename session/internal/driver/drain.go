@@ -1,11 +1,15 @@
 package driver
 
 import (
+	"errors"
+	"math"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/drain"
+	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/monotonic"
 	"github.com/firemq/firemq/internal/quota"
 	"github.com/firemq/firemq/session"
@@ -22,6 +26,8 @@ const (
 	quietTime = 200 * time.Millisecond
 	// loginRetry is how soon a waiting login notices that there is room.
 	loginRetry = 100 * time.Millisecond
+	// heartbeatMargin is how long before the end of the client's interval a postponed heartbeat is due.
+	heartbeatMargin = 2 * time.Second
 )
 
 // drainer is the drain.Session of a Driver. The reader owns the fields that are not atomic.
@@ -29,14 +35,21 @@ type drainer struct {
 	d     *Driver     // immutable
 	input drain.Input // immutable
 
-	share      *quota.Drain // see account
-	ofUser     bool         // see quota.Client.NewDrain
+	share      *quota.Drain // nil before account
+	ownRate    bool         // see BeginWait
 	buffered   int
 	grew, full bool // while reading ahead
 	afterAhead []func(complete bool)
 
-	left    int   // bytes of input at the last tick
-	movedAt int64 // monotonic.Nanos of the last progress
+	left int // bytes of input at the last tick
+
+	// In monotonic.Nanos.
+	movedAt   int64 // the last progress
+	resumedAt int64 // the end of the last wait
+	behindAt  int64 // the first of the waits that have followed each other since
+
+	closedBehind bool // the client closed the connection while its input waited
+	mayHaveReset bool // a heartbeat has followed an incomplete read-ahead
 
 	waited     atomic.Bool // see BeginWait
 	closed     atomic.Bool // by the client
@@ -56,20 +69,66 @@ func (d *Driver) KeepInput() {
 	}
 }
 
-// BeginWait precedes a wait under a limit. ofUser says that it is a quota of the user.
-func (d *Driver) BeginWait(ofUser bool) {
-	if k := d.drainer.Load(); k != nil && !k.waited.Swap(true) {
-		k.ofUser = ofUser
+// BeginWait precedes a wait under a limit. ownRate says that the protocol has a rate for the user.
+func (d *Driver) BeginWait(ownRate bool) {
+	k := d.drainer.Load()
+	if k == nil {
+		return
+	}
+	k.ownRate = k.ownRate || ownRate
+	if now := monotonic.Nanos(); now-k.resumedAt > int64(time.Second) {
+		k.behindAt = now
+	}
+	if !k.waited.Swap(true) {
 		k.watch(time.Millisecond)
+	}
+	if d.Draining() {
+		d.Post(func() { k.account() }) // the caller is within a turn, which a discard would disturb
 	}
 }
 
-// account selects its owner as late as possible, because the limits can change.
-func (k *drainer) account() *quota.Drain {
-	if k.share == nil {
-		k.share = k.d.conn.Limits().NewDrain(k.d.b.Budget().DrainBytes(), k.ofUser)
+func (d *Driver) endWait() {
+	if k := d.drainer.Load(); k != nil {
+		k.resumedAt = monotonic.Nanos()
 	}
-	return k.share
+}
+
+// isBehind reports whether the socket may have input that has waited.
+func (k *drainer) isBehind() bool {
+	d := k.d
+	resumed := max(k.resumedAt, d.reading.Last())
+	return k.waited.Load() && (d.active || d.suspended || monotonic.Nanos()-resumed < int64(time.Second))
+}
+
+// account updates the connection's share of the bounds, and reports whether it fits. A closed
+// connection that does not fit loses its input.
+func (k *drainer) account() bool {
+	d := k.d
+	if k.share == nil {
+		k.share = d.conn.Limits().NewDrain(d.b.Budget().DrainBytes())
+	}
+	fits := k.share.Update(quota.DrainState{
+		Bytes: k.memory(), Closed: d.Draining(), OwnRate: k.ownRate,
+		Held: k.loginWaits.Load() || d.suspended || d.b.Alarmed(),
+	})
+	if !fits && d.Draining() {
+		d.discard(causeBound)
+	}
+	return fits
+}
+
+// memory returns the bytes that count toward the bounds. Those of an open connection limit only reading
+// ahead. A large incomplete frame that is announced has its own bound.
+func (k *drainer) memory() int {
+	d := k.d
+	if !d.Draining() || d.discardCause != "" {
+		return k.buffered
+	}
+	size := k.buffered + cap(d.frames) + cap(d.kept)
+	if d.announced <= flow.LargeMessage {
+		size += d.seen
+	}
+	return size
 }
 
 // KeepsInput reports whether KeepInput has taken effect.
@@ -112,10 +171,7 @@ func (k *drainer) Buffered(size int) bool {
 	}
 	k.grew = k.grew || size > k.buffered
 	k.buffered = size
-	fits := k.account().Hold(size)
-	if !fits && k.d.Draining() {
-		k.d.discard(causeBound)
-	}
+	fits := k.account()
 	k.full = k.full || !fits
 	return fits
 }
@@ -125,15 +181,15 @@ func (k *drainer) Closed() {
 	if d.Detached() {
 		return
 	}
+	k.closedBehind = k.isBehind()
 	k.closed.Store(true)
+	d.b.Usage().ExcludeClosed(d.conn)
 	k.movedAt = monotonic.Nanos()
 	d.OnDrained() // the outbox never drains again
 	if p, ok := d.proto.(interface{ OutputEnded() }); ok {
 		p.OutputEnded()
 	}
-	if !k.account().Close(!k.loginWaits.Load()) {
-		d.discard(causeBound)
-	}
+	k.account()
 	k.endReadAhead()
 }
 
@@ -151,6 +207,7 @@ func (k *drainer) tick(now int64) bool {
 
 func (k *drainer) checkStall(now int64) {
 	d := k.d
+	k.account()
 	full := d.BlockedBy()
 	throttled := d.reading.Reasons()&uint32(broker.PauseRate) != 0 && full == ""
 	left := k.buffered + len(d.frames)
@@ -166,8 +223,7 @@ func (k *drainer) checkStall(now int64) {
 // whether the client has closed it. complete is false if there was no memory for all of it.
 func (d *Driver) AfterReadAhead(f func(complete bool)) {
 	k := d.drainer.Load()
-	waits := d.active || monotonic.Nanos()-d.reading.Last() < int64(time.Second)
-	if k == nil || !k.waited.Load() || !waits || d.Detached() || d.Draining() {
+	if k == nil || !k.isBehind() || d.Detached() || d.Draining() {
 		f(true)
 		return
 	}
@@ -175,7 +231,7 @@ func (d *Driver) AfterReadAhead(f func(complete bool)) {
 	if len(k.afterAhead) > 1 {
 		return
 	}
-	k.full = d.b.Alarmed() || !k.account().Hold(k.buffered)
+	k.full = d.b.Alarmed() || !k.account()
 	k.input.ReadAhead(!k.full)
 	k.input.CheckClosed()
 	k.awaitQuiet()
@@ -209,17 +265,37 @@ func (d *Driver) SetConfirms() { d.confirms.Store(true) }
 
 // heartbeat does not write to a client that may have closed the connection; see package drain.
 func (d *Driver) heartbeat() {
-	if k := d.drainer.Load(); k == nil || !k.waited.Load() || d.confirms.Load() || d.waiting.Load() {
+	k := d.drainer.Load()
+	if k == nil || !k.waited.Load() || d.confirms.Load() || d.waiting.Load() {
 		d.proto.Heartbeat()
 		return
 	}
 	d.Post(func() {
-		d.AfterReadAhead(func(bool) {
-			if !d.Draining() {
+		d.AfterReadAhead(func(complete bool) {
+			if !d.Draining() && (complete || !k.mayPostponeHeartbeat()) {
+				k.mayHaveReset = !complete
 				d.proto.Heartbeat()
 			}
 		})
 	})
+}
+
+// mayPostponeHeartbeat reports whether a client that is still connected tolerates more silence.
+func (k *drainer) mayPostponeHeartbeat() bool {
+	d, now := k.d, monotonic.Nanos()
+	if halfInterval := d.sendAfter.Load(); halfInterval != math.MaxInt64 {
+		return (now-d.LastWrite()+int64(heartbeatMargin))/2 < halfInterval
+	}
+	// The client pings after a keepalive without input or without output. From then on, a ping can wait
+	// unread at any time; see reassure.
+	keepAlive := d.timeout.Load() / 3 * 2
+	return now-min(k.behindAt, d.LastWrite()) < keepAlive
+}
+
+// mayHaveLostInput reports whether a connection that ends with err was reset while its input waited.
+func (d *Driver) mayHaveLostInput(err error) bool {
+	k := d.drainer.Load()
+	return k != nil && k.closedBehind && (k.mayHaveReset || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE))
 }
 
 // slowLogin withholds the response to the login, and all publishes, while the vhost or the user has
@@ -243,8 +319,9 @@ func (k *drainer) retryLogin() {
 	d := k.d
 	time.AfterFunc(loginRetry, func() {
 		d.Post(func() {
-			if d.Draining() && k.account().Start() || !d.Draining() && d.conn.Limits().MayLogIn(monotonic.Nanos()) {
+			if d.Draining() && k.share.MayStart() || !d.Draining() && d.conn.Limits().MayLogIn(monotonic.Nanos()) {
 				k.endLoginWait()
+				k.account()
 				d.Answered()
 			} else {
 				k.retryLogin()
