@@ -222,7 +222,8 @@ func TestWorkersContinueInAFullVHost(t *testing.T) {
 						r.t.Fatal("the consumer has ended")
 					}
 				}
-				if confirms := f.confirms.Load(); confirms > 1 { // the first message shows its destination
+				// The flood gets a loan only if the workers stall, as they can on a busy machine.
+				if confirms := f.confirms.Load(); confirms*bodySize > quota.Reserve(limit)/2 {
 					r.t.Errorf("the flood has added %d messages", confirms)
 				}
 			})

@@ -13,6 +13,7 @@ import (
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/quota"
+	"github.com/firemq/firemq/internal/tier"
 )
 
 // connectMQTT does not wait for the response.
@@ -211,6 +212,7 @@ func TestResetDuringAWaitIsLogged(t *testing.T) {
 }
 
 func TestBurstOfClosingClientsRaisesNoAlarm(t *testing.T) {
+	tier.Load(t)
 	r := start(t, 1, "--memory-limit", "128MiB")
 	r.declare("q", nil)
 	r.setLimit(quota.MaxRate, 2)

@@ -136,11 +136,13 @@ func TestDueMessagesWaitForTheirConsumers(t *testing.T) {
 		r.declare(queues[i], nil)
 	}
 	r.bind(ch, "later", queues...)
-	r.setLimit(quota.MaxBytes, -1)
+	conn, _ := r.dial("")
+	tx := must.Get(conn.Channel())(t) // the copies of a first message would block the later publishes
+	must.Succeed(t, tx.Tx())
 	for range messages {
-		must.Succeed(t, confirmed(ch, "later", "", amqp.Table{"x-delay": 2000})(make([]byte, 100_000)))
+		must.Succeed(t, tx.Publish("later", "", false, false, amqp.Publishing{Headers: amqp.Table{"x-delay": 100}, Body: make([]byte, 100_000)}))
 	}
-	r.setLimit(quota.MaxBytes, limit)
+	must.Succeed(t, tx.TxCommit())
 	r.awaitFinding("delayed-messages-blocked", "copied to 8 queues")
 	var fixed atomic.Bool
 	fixed.Store(true)
