@@ -327,3 +327,26 @@ func TestWorkerStartsAmongManySmallPublishers(t *testing.T) {
 		})
 	}
 }
+
+func TestFloodGetsNothingWhileTheVHostShrinks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := &pipelineModel{t: t, limit: 3 << 20, conns: map[*modelConn]bool{}}
+		defer m.stop()
+		m.status = m.queue("status")
+		jobs := m.queue("jobs")
+		jobs.ready, jobs.bytes = slices.Repeat([]int64{50_000}, 200), 200*50_000
+		flood := &modelSource{to: jobs, size: 1000, left: 1}
+		worker := &modelWorker{from: jobs, to: m.queue("results"), percent: 1, outputs: 1, steps: 10, prefetch: 1, perAck: 1}
+		m.sources, m.workers = append(m.sources, flood), append(m.workers, worker)
+		m.restart()
+		for jobs.bytes > m.limit {
+			m.produce(flood)
+			if flood.left == 0 {
+				t.Fatalf("the flood has added a message: %s", m.describe())
+			}
+			m.work(worker)
+			time.Sleep(simulationStep)
+			synctest.Wait()
+		}
+	})
+}

@@ -211,7 +211,8 @@ func (c *connection) Skip(b []byte) (size, messages int) {
 	}
 	if d, fields, _, err := f.Performative(); err == nil && d == wire.DescTransfer {
 		var t wire.Transfer
-		if t.Decode(&fields); !t.More {
+		t.Decode(&fields)
+		if !t.More {
 			messages = 1
 		}
 	}

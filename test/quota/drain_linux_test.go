@@ -188,7 +188,8 @@ func TestReconnectingMQTTClientKeepsItsOrder(t *testing.T) {
 	connect().send(2*each, each, 1000)
 	r.awaitDrained()
 	r.expectLength("wills", 1)
-	if r.expectLength("q", 3*each); t.Failed() {
+	r.expectLength("q", 3*each)
+	if t.Failed() {
 		return
 	}
 	_, ch := r.dial("")

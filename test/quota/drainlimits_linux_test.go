@@ -58,7 +58,8 @@ func TestWaitingTakeoversKeepTheirMessagesInOrder(t *testing.T) {
 	}
 	r.setLimit(quota.MaxRate, 1000)
 	r.awaitDrained()
-	if r.expectLength("q", runs*each); t.Failed() {
+	r.expectLength("q", runs*each)
+	if t.Failed() {
 		return
 	}
 	_, ch := r.dial("")

@@ -99,7 +99,8 @@ func (r rig) expectNeighbourWorks() {
 	var nodes []struct {
 		Alarm bool `json:"mem_alarm"`
 	}
-	if r.API.Get(r.t, "/api/nodes", &nodes); nodes[0].Alarm {
+	r.API.Get(r.t, "/api/nodes", &nodes)
+	if nodes[0].Alarm {
 		r.t.Fatal("the memory alarm is active")
 	}
 	tx := r.amqpTransaction("payments", "invoices")
