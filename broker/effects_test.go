@@ -116,7 +116,7 @@ func keyEffects() []keyEffect {
 		{number("max-unacked", 2), nil, afterPause, "2"},
 		{word("group-by", "routing-key"), nil, afterPause, "1"},
 		{number("group-concurrency", 2), needs(word("x-group-by", "routing-key")), afterPause, "2"},
-		{enabled("require-group-key"), needs(word("x-group-by", "header:customer")), contents, ""},
+		{enabled("require-group-key"), needs(word("x-group-by", "header:customer")), afterPause, "0"},
 		{enabled("message-deduplication"), nil, duplicates, "a b"},
 		{number("cache-size", 1), dedup, duplicates, "a b a"},
 		{number("cache-ttl", 15), dedup, duplicates, "a b a"},
