@@ -35,9 +35,26 @@ func TestRestoreEvictsNothingOfItsSelection(t *testing.T) {
 			done += r.Done
 			restart()
 			n.b.trash.enforce()
+			if done == 800 { // the broker's own records have taken the space of the last copies
+				n.capacity.Add(1 << 20)
+			}
 		}
 		eq(t, "messages in the queue", []int{n.view("q").Ready}, []int{1000})
 	})
+}
+
+func TestRecordOfARestoreEvictsNothing(t *testing.T) {
+	n := newTestNode(t)
+	n.capacity.Store(1 << 30)
+	n.restart()
+	n.useTrash(TrashOptions{})
+	n.classic("q")
+	n.put("q", repeated(strings.Repeat("a", 1000), 1000))
+	n.purgeAll("q")
+	n.b.trash.BeginRestore(n.b.trash.List(n.Conn, TrashFilter{Name: "q"}))
+	n.capacity.Store(n.disk.Used() + trashHeadroom + n.b.trash.Stats().Bytes/2)
+	n.b.trash.enforce()
+	eq(t, "messages in the trash", []int64{n.b.trash.Stats().Messages}, []int64{1000})
 }
 
 func TestRestoreStopsBeforeTheTrashMustGiveWay(t *testing.T) {

@@ -18,6 +18,9 @@ type TrashMissing = trash.Missing
 // BeginRestore notes the entries that a restore selects, so that repeating it finds nothing missing.
 // Restore calls it, but one earlier call for many entries saves a record for each.
 func (tr *Trash) BeginRestore(entries []TrashEntry) {
+	if len(entries) > 0 {
+		tr.extendGrace() // the ledger's record takes disk space too
+	}
 	added := false
 	for _, e := range entries {
 		r := &trash.Row{ID: e.ID, Kind: e.Kind, VHost: e.VHost, Name: e.Name, Reason: e.Reason, Weight: e.Weight(), Until: e.KeptUntil}

@@ -57,6 +57,12 @@ func TestStartProtectsTheMessagesThatItFinds(t *testing.T) {
 	n.holder(strings.Fields(repeated("q", 100))...)
 	n.crash()
 	n.put("q", "new")
+	must.Eventually(t, "the end of the drops, which another goroutine has begun", func() bool {
+		q, _ := n.b.Queue("/", "q")
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		return q.storedMessages() == 10
+	})
 	stats := n.b.trash.Stats()
 	eq(t, "kept and evicted", []int64{stats.Messages, int64(stats.Left[trash.QueueBound])}, []int64{91, 0})
 }
