@@ -13,7 +13,7 @@ func (n *testNode) restoreBatch(limit int) TrashRestored {
 	return n.restoreMessages(TrashFilter{Name: "q", ID: 1}, Transfer{Browse: Browse{From: Before(StageReady), Limit: limit}})
 }
 
-// The trash just fits into the free space, which each copy then takes.
+// The trash slightly exceeds the free space, which each copy then takes.
 func TestRestoreEvictsNothingOfItsSelection(t *testing.T) {
 	eachRestart(t, func(n *testNode, restart func()) {
 		n.capacity.Store(1 << 30)
@@ -22,7 +22,9 @@ func TestRestoreEvictsNothingOfItsSelection(t *testing.T) {
 		n.put("q", repeated(strings.Repeat("a", 1000), 1000))
 		n.purgeAll("q")
 		n.save()
-		n.capacity.Store(n.disk.Used() + trashHeadroom + n.b.trash.Stats().Bytes + 10_000)
+		// Before a restore has begun, any background write could rightly cause an eviction.
+		n.b.trash.BeginRestore(n.b.trash.List(n.Conn, TrashFilter{Name: "q"}))
+		n.capacity.Store(n.disk.Used() + trashHeadroom + n.b.trash.Stats().Bytes - 10_000)
 		done := 0
 		for done < 1000 {
 			_, release := n.b.PinJournal() // as a backup does, so the originals keep their space
