@@ -11,8 +11,9 @@ import (
 
 // schedule publishes a persistent message for each word, which is its routing key and its body.
 func (c *client) schedule(exchange, words string) {
-	for key := range strings.FieldsSeq(words) {
-		c.publishWith(exchange, key, object{"delivery_mode": 2, "headers": object{"x-delay": 3_600_000}})
+	for i, key := range strings.Fields(words) {
+		// A restored message would follow one that is due in the same millisecond.
+		c.publishWith(exchange, key, object{"delivery_mode": 2, "headers": object{"x-delay": 3_600_000 + i}})
 	}
 }
 
