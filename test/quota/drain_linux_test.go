@@ -49,6 +49,18 @@ func (r rig) expectLength(name string, want int) {
 	}
 }
 
+// expectCommitted is expectLength for a destination that can be a stream. A stream's length omits the
+// messages that wait for an fsync, so a confirmed message follows them first.
+func (r rig) expectCommitted(name string, want int) {
+	r.t.Helper()
+	conn, ch := r.dial("")
+	defer conn.Close()
+	must.Succeed(r.t, confirmed(ch, "", name, nil)(nil))
+	if got := r.length(name) - 1; got != want {
+		r.t.Errorf("%s has stored %d messages, want %d", name, got, want)
+	}
+}
+
 func (r rig) expectWithinRate(messages, perSecond int, begun time.Time) {
 	r.t.Helper()
 	if allowed := (time.Since(begun) + quota.Burst).Seconds() * float64(perSecond); float64(messages) > 1.02*allowed+1 {
@@ -83,7 +95,7 @@ func TestRateLosesNothingAtAClose(t *testing.T) {
 			r.awaitDrained()
 			r.expectWithinRate(count*len(clients), perSecond, begun)
 			for _, c := range hastyClients {
-				r.expectLength(c.name, count)
+				r.expectCommitted(c.name, count)
 			}
 			r.expectLength("wills", 0)
 		})
@@ -120,7 +132,7 @@ func TestClientQuotaLosesNothingAtAClose(t *testing.T) {
 		r.hastyKafka(topic, acks).send(0, 200, 100)
 		must.Eventually(t, "the first record", func() bool { return r.length(topic) > 0 })
 		r.awaitDrained()
-		r.expectLength(topic, 200)
+		r.expectCommitted(topic, 200)
 	}
 }
 
