@@ -14,14 +14,15 @@ import (
 
 // The workers publish the second task of each chain to the long queue, on connections that do not consume.
 func TestInteropFrameworksFinishInAFullVHost(t *testing.T) {
-	const maxBytes = 3 << 20
 	python := brokertest.Need(t, ".cache", "venv", "bin", "python")
 	chains := must.Get(strconv.Atoi(cmp.Or(os.Getenv("FIREMQ_CHAINS"), "400")))(t)
+	// Celery's client collects no result before it has submitted all chains, so all results must fit.
+	maxBytes := int64(chains) * (3 << 20) / 400
 	for _, framework := range []string{"celery", "dramatiq"} {
 		for _, workersFirst := range []bool{true, false} {
 			t.Run(fmt.Sprint(framework, " with the workers first: ", workersFirst), func(t *testing.T) {
 				r := start(t, 1)
-				r.setLimit(quota.MaxBytes, maxBytes)
+				r.setLimit(quota.MaxBytes, int(maxBytes))
 				// Celery cannot remove its temporary directory, because the test kills it.
 				environment := []string{"AMQP_URL=" + r.AMQPURL, fmt.Sprint("CHAINS=", chains), "C_FORCE_ROOT=1", "TMPDIR=" + t.TempDir()}
 				run := func(role string) <-chan string {
