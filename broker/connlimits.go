@@ -33,6 +33,12 @@ func (c *limitedConn) setPause(r Reason, on bool) {
 	}
 }
 
+func (c *limitedConn) Consumes() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return len(c.consumers) > 0
+}
+
 func (c *limitedConn) Deliveries() (received, unacked bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

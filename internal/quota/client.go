@@ -12,6 +12,8 @@ type Connection interface {
 	SetThrottled(on bool)
 	// Deliveries reports whether it has received any message, and whether one is unacknowledged.
 	Deliveries() (received, unacked bool)
+	// Consumes reports whether it has a consumer.
+	Consumes() bool
 }
 
 // Client applies the limits of a vhost and a user to one connection. Its methods belong to the
@@ -294,6 +296,9 @@ func (c *Client) EndTurn() {
 		c.onPrefixReserve.Store(false)
 	}
 }
+
+// Consumes is Connection.Consumes.
+func (c *Client) Consumes() bool { return c.conn.Consumes() }
 
 // Waits reports whether a call of Connection will end a wait. Any goroutine may call it.
 func (c *Client) Waits() bool { return c.BlockedBy() != nil || c.throttled.Load() }

@@ -21,6 +21,7 @@ type testConn struct {
 
 func (c *testConn) SetBlocked(on bool)       { c.blocked.Store(on) }
 func (c *testConn) SetThrottled(bool)        {}
+func (c *testConn) Consumes() bool           { return c.received.Load() }
 func (c *testConn) Deliveries() (bool, bool) { return c.received.Load(), c.unacked.Load() }
 
 type testVHost struct {

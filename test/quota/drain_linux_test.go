@@ -1,7 +1,9 @@
 package quota
 
 import (
+	"bufio"
 	"fmt"
+	"io"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -121,6 +123,33 @@ func TestHeartbeatsDoNotResetAClosedClient(t *testing.T) {
 			r.expectLength("wills", 0)
 		})
 	}
+}
+
+// As a heartbeat would, a delivery destroys the input that is still in the socket buffer of a closed client.
+func TestDeliveriesDoNotResetAClosedClient(t *testing.T) {
+	const before, after = 80, 7000 // the delivery is due before the first heartbeat
+	r := start(t, 1)
+	r.declare("q", nil)
+	r.setLimit(quota.MaxRate, 200)
+	socket := r.socket("stomp")
+	replies := bufio.NewReader(socket)
+	for _, request := range []string{
+		"CONNECT\naccept-version:1.2\nhost:/\nlogin:guest\npasscode:guest\n\n\x00",
+		"SUBSCRIBE\nid:1\ndestination:/topic/commands\nreceipt:1\n\n\x00",
+	} {
+		r.write(socket, []byte(request))
+		must.Get(replies.ReadString(0))(t)
+	}
+	go io.Copy(io.Discard, replies)
+	send := func(topic string, count int) string {
+		return strings.Repeat("SEND\ndestination:/topic/"+topic+"\n\n"+strings.Repeat("x", 500)+"\x00", count)
+	}
+	r.write(socket, []byte(send("q", before)+send("commands", 1)+send("q", after)+"DISCONNECT\n\n\x00"))
+	must.Succeed(t, socket.Close())
+	must.Eventually(t, "the delivery", func() bool { return r.length("q") > before })
+	r.setLimit(quota.MaxRate, -1)
+	r.awaitDrained()
+	r.expectLength("q", before+after)
 }
 
 func TestClientQuotaLosesNothingAtAClose(t *testing.T) {

@@ -54,6 +54,7 @@ type drainer struct {
 	waited     atomic.Bool // see BeginWait
 	closed     atomic.Bool // by the client
 	loginWaits atomic.Bool
+	staysAhead atomic.Bool // see stayAheadOfDeliveries
 }
 
 // KeepInput makes the connection drain after its client's close. It must precede the first response
@@ -84,6 +85,19 @@ func (d *Driver) BeginWait(ownRate bool) {
 	}
 	if d.Draining() {
 		d.Post(func() { k.account() }) // the caller is within a turn, which a discard would disturb
+	} else if !k.staysAhead.Load() {
+		k.stayAheadOfDeliveries()
+	}
+}
+
+// stayAheadOfDeliveries reads ahead for as long as a consumer's input waits. A delivery resets a closed
+// client as a heartbeat does, but it cannot be postponed until the input has been read.
+func (k *drainer) stayAheadOfDeliveries() {
+	d := k.d
+	ending := d.Detached() || d.Draining() || d.discardCause != ""
+	on := !ending && !d.confirms.Load() && k.isBehind() && d.conn.Limits().Consumes()
+	if was := k.staysAhead.Swap(on); (on || was) && len(k.afterAhead) == 0 {
+		k.input.ReadAhead(on && !d.b.Alarmed() && k.account())
 	}
 }
 
@@ -199,6 +213,9 @@ func (k *drainer) tick(now int64) bool {
 		k.d.Post(func() { k.checkStall(now) })
 		return true
 	}
+	if k.staysAhead.Load() {
+		k.d.Post(k.stayAheadOfDeliveries)
+	}
 	if k.d.reading.Stops()&^session.PauseBacklog != 0 {
 		k.input.CheckClosed()
 	}
@@ -257,10 +274,11 @@ func (k *drainer) endReadAhead() {
 	for _, f := range list {
 		f(!k.full)
 	}
+	k.stayAheadOfDeliveries()
 }
 
-// SetConfirms notes that the client's publishes get responses. Reading ahead before a heartbeat would
-// then take memory, and prevent no reset.
+// SetConfirms notes that the client's publishes get responses. Reading ahead would then take memory,
+// and prevent no reset.
 func (d *Driver) SetConfirms() { d.confirms.Store(true) }
 
 // heartbeat does not write to a client that may have closed the connection; see package drain.
