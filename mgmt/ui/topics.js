@@ -27,7 +27,7 @@ const create = (ctx) => formDialog("New topic", [
 });
 
 export const topics = (ctx) => (ctx.rest.length === 2 ? topic(ctx, ...ctx.rest) : listPage(ctx, {
-  title: "Topics", what: "topics", vhosts: true, sort: "name", where: () => TOPICS + ctx.scope, empty: "No topics.",
+  title: "Topics", what: "topics", vhosts: true, sort: "name", where: () => TOPICS + ctx.scope, empty: "There are no topics here yet.",
   actions: button("New topic", () => create(ctx), "primary"),
   columns: [
     { title: "Name", sort: "name", class: "name", cell: (t) => [anchor(t.name, "topics", t.vhost, t.name), offline(t.offline_count)] },
