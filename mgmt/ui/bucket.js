@@ -32,8 +32,15 @@ export function bucketCard(b) {
     o.read_error && `The last cold read failed: ${o.read_error}`,
     o.lost_objects > 0 && `Lost objects of offloaded segments: ${num(o.lost_objects)}`,
   ].filter(Boolean);
-  return card("Continuous backup",
-    h("p", {}, b.error ? badge("failing", "State", "warn") : badge(b.state, "State", COLOURS[b.state]), " ", b.url),
+  return card(
+    "Continuous backup",
+    h(
+      "p",
+      {},
+      b.error ? badge("failing", "State", "warn") : badge(b.state, "State", COLOURS[b.state]),
+      " ",
+      b.url,
+    ),
     facts([
       ["Age", b.writer && duration(b.age_seconds * 1000)], // otherwise it is an estimate
       ["Interval", `${b.interval_seconds} s`],
@@ -47,5 +54,6 @@ export function bucketCard(b) {
       ["Cold reads", o.segments ? bytes(o.cold_read_bytes) : null],
     ]),
     problems.map((text) => h("p", {}, text)),
-    problems.length > 0 && h("p", {}, anchor("Show causes and fixes", "health")));
+    problems.length > 0 && h("p", {}, anchor("Show causes and fixes", "health")),
+  );
 }

@@ -3,15 +3,27 @@ import { button, bytes, num, rate } from "./dom.js";
 import { formDialog } from "./form.js";
 
 /** @param {(value: any) => string} format @param {boolean} numeric */
-const column = (format, numeric = true) => (title, field, more) =>
-  ({ title, sort: field, num: numeric, cell: (row) => format(field.split(".").reduce((o, key) => o?.[key], row)), ...more });
+const column =
+  (format, numeric = true) =>
+  (title, field, more) => ({
+    title,
+    sort: field,
+    num: numeric,
+    cell: (row) => format(field.split(".").reduce((o, key) => o?.[key], row)),
+    ...more,
+  });
 
 // These columns show one field of a row, and a list can be sorted by it.
-export const text = column((v) => v, false), count = column(num), size = column(bytes), perSecond = column(rate);
+export const text = column((v) => v, false),
+  count = column(num),
+  size = column(bytes),
+  perSecond = column(rate);
 
 export const actionColumn = (cell) => ({ title: "Actions", class: "act", cell });
 
-export const VHOST = text("Vhost", "vhost"), PHONE = { phone: true }, OPTIONAL = { class: "optional" };
+export const VHOST = text("Vhost", "vhost"),
+  PHONE = { phone: true },
+  OPTIONAL = { class: "optional" };
 
 /**
  * Without a saved choice, "extra" columns are hidden, and a phone shows only the first column and the "phone" columns.
@@ -21,15 +33,35 @@ export const VHOST = text("Vhost", "vhost"), PHONE = { phone: true }, OPTIONAL =
 export function columnChooser(list, [first, ...rest], changed) {
   const key = `firemq.columns.${list}`;
   const saved = () => localStorage.getItem(key)?.split(",");
-  const visible = () => [first, ...rest
-    .filter((c) => saved()?.includes(c.title) ?? !c.extra)
-    .map((c) => ({ ...c, optional: !c.phone && !saved() }))];
+  const visible = () => [
+    first,
+    ...rest
+      .filter((c) => saved()?.includes(c.title) ?? !c.extra)
+      .map((c) => ({ ...c, optional: !c.phone && !saved() })),
+  ];
   const choose = () => {
-    const shown = visible().filter((c) => !c.optional || innerWidth > 600).map((c) => c.title);
-    formDialog("Columns", rest.map(({ title }) => ({ name: title, label: title, type: "checkbox", value: shown.includes(title) })), "Apply", (values) => {
-      localStorage.setItem(key, Object.keys(values).filter((title) => values[title]).join());
-      changed();
-    });
+    const shown = visible()
+      .filter((c) => !c.optional || innerWidth > 600)
+      .map((c) => c.title);
+    formDialog(
+      "Columns",
+      rest.map(({ title }) => ({
+        name: title,
+        label: title,
+        type: "checkbox",
+        value: shown.includes(title),
+      })),
+      "Apply",
+      (values) => {
+        localStorage.setItem(
+          key,
+          Object.keys(values)
+            .filter((title) => values[title])
+            .join(),
+        );
+        changed();
+      },
+    );
   };
   return { visible, button: button("Columns", choose) };
 }

@@ -39,21 +39,37 @@ export function deadLetters(vhost, queue, actions) {
   const status = h("p", { class: "quiet", "aria-live": "polite" });
   const out = h("div", { class: "messages" });
   const columns = [
-    { title: "Source", class: "source", cell: (g) => (g.source_missing ? [g.source_queue, " ", badge("missing", "Declare the queue before a replay", "warn")] : anchor(g.source_queue, "queues", vhost, g.source_queue)) },
+    {
+      title: "Source",
+      class: "source",
+      cell: (g) =>
+        g.source_missing
+          ? [g.source_queue, " ", badge("missing", "Declare the queue before a replay", "warn")]
+          : anchor(g.source_queue, "queues", vhost, g.source_queue),
+    },
     { title: "Reason", cell: (g) => g.reason },
     { title: "Count", num: true, cell: (g) => num(g.messages) },
     { title: "Oldest", num: true, class: "optional", cell: (g) => age(g.oldest_at) },
     { title: "Newest", num: true, class: "optional", cell: (g) => age(g.newest_at) },
     {
-      title: "Actions", class: "act", cell: ({ source_queue, reason }) => buttonRow(
-        Object.entries(actions).map(([label, run]) => button(label, () => run({ source_queue, reason }), "small"))),
+      title: "Actions",
+      class: "act",
+      cell: ({ source_queue, reason }) =>
+        buttonRow(
+          Object.entries(actions).map(([label, run]) =>
+            button(label, () => run({ source_queue, reason }), "small"),
+          ),
+        ),
     },
   ];
   let counts = 0;
   const count = async () => {
     const current = ++counts;
     const sums = new Map();
-    let page, scanned = 0, omitted = 0, others = 0;
+    let page,
+      scanned = 0,
+      omitted = 0,
+      others = 0;
     fill(out);
     do {
       fill(status, `${num(scanned)} scanned…`);
@@ -63,12 +79,25 @@ export function deadLetters(vhost, queue, actions) {
       others += page.others;
       scanned += page.scanned;
     } while (page.more);
-    fill(out, table("Dead letters", columns, [...sums.values()].sort((a, b) => b.messages - a.messages), "No dead letters are ready."));
-    fill(status, `${plural(scanned, "ready message")} scanned.`,
+    fill(
+      out,
+      table(
+        "Dead letters",
+        columns,
+        [...sums.values()].sort((a, b) => b.messages - a.messages),
+        "No dead letters are ready.",
+      ),
+    );
+    fill(
+      status,
+      `${plural(scanned, "ready message")} scanned.`,
       omitted > 0 && ` Not listed: ${num(omitted)} beyond the first ${num(MAX_GROUPS)} groups.`,
       others > 0 && ` Not listed: ${num(others)} without a readable x-death header.`,
-      page.not_ready.total > 0 && ` Not counted: ${page.not_ready.summary}.`);
+      page.not_ready.total > 0 && ` Not counted: ${page.not_ready.summary}.`,
+    );
   };
-  const el = form([], [{ text: "Group by cause", kind: "", run: count }], { label: "Group dead letters" });
+  const el = form([], [{ text: "Group by cause", kind: "", run: count }], {
+    label: "Group dead letters",
+  });
   return { content: [el, status, out], refresh: () => counts > 0 && el.requestSubmit() };
 }

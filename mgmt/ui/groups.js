@@ -5,9 +5,16 @@ import { duration, h, num, plural, quiet, table } from "./dom.js";
 
 /** Returns rows for facts. @param {Record<string, any>} q */
 export const workQueueFacts = (q) => [
-  ["Delivery rate", q.delivery_rate && `${q.delivery_rate} per second, burst ${num(q.delivery_burst)}`],
+  [
+    "Delivery rate",
+    q.delivery_rate && `${q.delivery_rate} per second, burst ${num(q.delivery_burst)}`,
+  ],
   ["Max unacked", q.max_unacked && num(q.max_unacked)],
-  ["Groups", q.group_by && `${num(q.message_groups)} by ${q.group_by}, concurrency ${num(q.group_concurrency)}`],
+  [
+    "Groups",
+    q.group_by &&
+      `${num(q.message_groups)} by ${q.group_by}, concurrency ${num(q.group_concurrency)}`,
+  ],
 ];
 
 const COLUMNS = [
@@ -15,11 +22,19 @@ const COLUMNS = [
   count("Ready", "ready"),
   count("In progress", "in_progress"),
   count("Retrying", "retrying"),
-  { title: "Oldest", num: true, cell: (g) => (g.oldest_at ? duration(Math.max(Date.now() - g.oldest_at, 0)) : "–") },
+  {
+    title: "Oldest",
+    num: true,
+    cell: (g) => (g.oldest_at ? duration(Math.max(Date.now() - g.oldest_at, 0)) : "–"),
+  },
 ];
 
 /** An error stays in the card, because the page needs no read permission. @param {string} where @param {AbortSignal} signal */
-export const blockedGroups = (where, signal) => get(`${where}/groups`, {}, signal).then((v) => [
-  table("Blocked groups", COLUMNS, v.list, "No group waits for a slot."),
-  v.blocked > 0 && quiet(`The longest and oldest of ${plural(v.blocked, "blocked group")}.`),
-], (e) => e.message);
+export const blockedGroups = (where, signal) =>
+  get(`${where}/groups`, {}, signal).then(
+    (v) => [
+      table("Blocked groups", COLUMNS, v.list, "No group waits for a slot."),
+      v.blocked > 0 && quiet(`The longest and oldest of ${plural(v.blocked, "blocked group")}.`),
+    ],
+    (e) => e.message,
+  );

@@ -3,10 +3,18 @@
 /** An integer beyond 2^53. It prints and serializes exactly; arithmetic on it is approximate. */
 export class LargeInt {
   /** @param {string} digits */
-  constructor(digits) { this.digits = digits; }
-  valueOf() { return Number(this.digits); }
-  toString() { return this.digits; }
-  toJSON() { return JSON.rawJSON(this.digits); }
+  constructor(digits) {
+    this.digits = digits;
+  }
+  valueOf() {
+    return Number(this.digits);
+  }
+  toString() {
+    return this.digits;
+  }
+  toJSON() {
+    return JSON.rawJSON(this.digits);
+  }
 }
 
 /** @param {string} text */
@@ -18,7 +26,9 @@ export function parseNumber(text) {
 /** @param {string} text */
 export function parseJSON(text) {
   if (!/\d{16}/.test(text)) return JSON.parse(text); // a reviver is slow
-  return JSON.parse(text, (_, v, context) => (typeof v === "number" && context ? parseNumber(context.source) : v));
+  return JSON.parse(text, (_, v, context) =>
+    typeof v === "number" && context ? parseNumber(context.source) : v,
+  );
 }
 
 /** Changes only the whitespace of JSON, and returns other text as it is. @param {string} text */

@@ -3,22 +3,41 @@ import { del, path, put } from "./api.js";
 import { bytes, num, objectFacts } from "./dom.js";
 import { form } from "./form.js";
 
-const RATES = [["max-publish-rate", "published messages per second"], ["max-publish-byte-rate", "published bytes per second"]];
+const RATES = [
+  ["max-publish-rate", "published messages per second"],
+  ["max-publish-byte-rate", "published bytes per second"],
+];
 const CHOICES = {
   user: [["max-connections", "connections"], ["max-channels", "channels"], ...RATES],
-  vhost: [["max-queues", "queues"], ["max-connections", "connections"], ["max-exchanges", "exchanges"], ["max-bindings", "bindings"],
-    ["max-consumers", "consumers"], ["max-bytes", "stored bytes"], ...RATES],
+  vhost: [
+    ["max-queues", "queues"],
+    ["max-connections", "connections"],
+    ["max-exchanges", "exchanges"],
+    ["max-bindings", "bindings"],
+    ["max-consumers", "consumers"],
+    ["max-bytes", "stored bytes"],
+    ...RATES,
+  ],
 };
 
 /** @param {string} limit */
 const countsBytes = (limit) => limit.startsWith("max-bytes") || limit === "max-publish-byte-rate";
 
 /** @param {string} limit @param {number} n */
-export const amount = (limit, n) => `${countsBytes(limit) ? bytes(n) : num(n)}${limit.startsWith("max-publish-") ? "/s" : ""}`;
+export const amount = (limit, n) =>
+  `${countsBytes(limit) ? bytes(n) : num(n)}${limit.startsWith("max-publish-") ? "/s" : ""}`;
 
 /** @param {Record<string, number> | undefined} limits @param {string} none */
 export const limitFacts = (limits, none) =>
-  objectFacts(Object.fromEntries(Object.entries(limits ?? {}).map(([limit, n]) => [limit, n < 0 ? "no limit" : amount(limit, n)])), none);
+  objectFacts(
+    Object.fromEntries(
+      Object.entries(limits ?? {}).map(([limit, n]) => [
+        limit,
+        n < 0 ? "no limit" : amount(limit, n),
+      ]),
+    ),
+    none,
+  );
 
 /** The units are those of firemq ctl. @param {string} limit @param {string} text */
 function parseAmount(limit, text) {
@@ -31,16 +50,33 @@ function parseAmount(limit, text) {
 }
 
 /** @param {"user" | "vhost"} kind @param {string} name */
-export const limitForm = (kind, name) => form([
-  { name: "which", label: "Limit", type: "select", options: CHOICES[kind] },
-  { name: "value", label: "Maximum", hint: "A number, or a size such as 10GiB. Leave empty for no limit." },
-  kind === "vhost" && { name: "prefix", label: "Prefix", hint: "Optional. Limits the stored bytes of the names that begin with it." },
-].filter(Boolean), [{
-  text: "Set limit", run: async ({ which, value, prefix }) => {
-    if (prefix && which !== "max-bytes") throw new Error("A prefix applies only to stored bytes.");
-    const where = path(`${kind}-limits`, name, prefix ? `${which}:${prefix}` : which);
-    if (value.trim() === "") await del(where);
-    else await put(where, { value: parseAmount(which, value.trim()) });
-    return "Limit saved.";
-  },
-}], { label: "Set a limit" });
+export const limitForm = (kind, name) =>
+  form(
+    [
+      { name: "which", label: "Limit", type: "select", options: CHOICES[kind] },
+      {
+        name: "value",
+        label: "Maximum",
+        hint: "A number, or a size such as 10GiB. Leave empty for no limit.",
+      },
+      kind === "vhost" && {
+        name: "prefix",
+        label: "Prefix",
+        hint: "Optional. Limits the stored bytes of the names that begin with it.",
+      },
+    ].filter(Boolean),
+    [
+      {
+        text: "Set limit",
+        run: async ({ which, value, prefix }) => {
+          if (prefix && which !== "max-bytes")
+            throw new Error("A prefix applies only to stored bytes.");
+          const where = path(`${kind}-limits`, name, prefix ? `${which}:${prefix}` : which);
+          if (value.trim() === "") await del(where);
+          else await put(where, { value: parseAmount(which, value.trim()) });
+          return "Limit saved.";
+        },
+      },
+    ],
+    { label: "Set a limit" },
+  );

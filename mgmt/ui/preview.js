@@ -33,17 +33,37 @@ async function fetchPreview({ method, where, body, query }, signal) {
     return await call(method, `/preview${where}`, { body, query, signal });
   } catch (e) {
     const unsupported = [404, 405].includes(e.status) && !e.headers.has("FireMQ-Preview");
-    throw unsupported ? new Error("This broker does not support previews, so nothing was changed. Reload the page, or finish the upgrade.") : e;
+    throw unsupported
+      ? new Error(
+          "This broker does not support previews, so nothing was changed. Reload the page, or finish the upgrade.",
+        )
+      : e;
   }
 }
 
 /** @param {Preview} preview @param {string[]} details */
-function describe({ messages_lost: lost, messages_at_risk: atRisk, effects, effects_omitted: omitted, uncounted, undo, warnings }, details = []) {
+function describe(
+  {
+    messages_lost: lost,
+    messages_at_risk: atRisk,
+    effects,
+    effects_omitted: omitted,
+    uncounted,
+    undo,
+    warnings,
+  },
+  details = [],
+) {
   return [
     uncounted
       ? h("strong", { class: "problem" }, "An unknown number of messages can be lost.")
-      : h("strong", { class: lost > 0 && "problem" }, `${lost > 0 ? plural(lost, "message") : "No messages"} will be lost.`),
-    atRisk > 0 && h("p", { class: "problem" }, `${plural(atRisk, "more message")} can be lost later.`),
+      : h(
+          "strong",
+          { class: lost > 0 && "problem" },
+          `${lost > 0 ? plural(lost, "message") : "No messages"} will be lost.`,
+        ),
+    atRisk > 0 &&
+      h("p", { class: "problem" }, `${plural(atRisk, "more message")} can be lost later.`),
     (warnings ?? []).map((text) => h("p", { class: "problem" }, text)),
     undo && h("p", {}, describeUndo(undo)),
     [...details, ...(effects ?? []).map((e) => e.description)].map((text) => h("p", {}, text)),
@@ -54,10 +74,23 @@ function describe({ messages_lost: lost, messages_at_risk: atRisk, effects, effe
 /** @param {Action} action */
 export function previewDialog(action) {
   const fields = action.fields ?? [];
-  const effects = h("div", { class: "effects", role: "status", "aria-label": "Preview", tabindex: "0" });
+  const effects = h("div", {
+    class: "effects",
+    role: "status",
+    "aria-label": "Preview",
+    tabindex: "0",
+  });
   const unlimited = h("input", { type: "checkbox" });
-  const offer = h("label", { class: "inline", hidden: true }, unlimited, "Also accept the loss of messages that arrive after this preview");
-  const permanent = h("input", { type: "checkbox", onchange: () => (discard(), options.requestSubmit()) });
+  const offer = h(
+    "label",
+    { class: "inline", hidden: true },
+    unlimited,
+    "Also accept the loss of messages that arrive after this preview",
+  );
+  const permanent = h("input", {
+    type: "checkbox",
+    onchange: () => (discard(), options.requestSubmit()),
+  });
   const erasure = h("label", { class: "inline", hidden: true }, permanent, "Bypass the trash");
   /** @param {Values} values @returns {Promise<Request>} */
   const requestOf = async (values) => {
@@ -108,7 +141,12 @@ export function previewDialog(action) {
     const undos = [];
     options.inert = erasure.inert = true;
     try {
-      const response = await (action.perform ?? guarded)({ ...await requestOf(values), undos }, preview, effects, values);
+      const response = await (action.perform ?? guarded)(
+        { ...(await requestOf(values)), undos },
+        preview,
+        effects,
+        values,
+      );
       offerUndo(await action.done(response, values), undos);
     } catch (e) {
       if (undos.some((u) => u.possible)) offerUndo("The action was done in part.", undos);
@@ -116,16 +154,31 @@ export function previewDialog(action) {
       if (e.status !== 409 || action.perform) throw e;
       await load(values);
       offer.hidden = false;
-      throw new Error("Nothing was changed, because more messages would be lost than were shown. Check the new preview and confirm again.", { cause: e });
+      throw new Error(
+        "Nothing was changed, because more messages would be lost than were shown. Check the new preview and confirm again.",
+        { cause: e },
+      );
     } finally {
       options.inert = erasure.inert = false;
     }
   };
 
-  const options = form(fields, [{ text: fields.length > 0 ? "Preview" : "Refresh preview", kind: "", run: load }], { label: "Options", more: action.more });
-  const enabled = () => shown !== undefined && shown.preview.queues?.done !== 0 && (shown.preview.transfer?.done !== 0 || shown.preview.transfer.restored !== undefined);
+  const options = form(
+    fields,
+    [{ text: fields.length > 0 ? "Preview" : "Refresh preview", kind: "", run: load }],
+    { label: "Options", more: action.more },
+  );
+  const enabled = () =>
+    shown !== undefined &&
+    shown.preview.queues?.done !== 0 &&
+    (shown.preview.transfer?.done !== 0 || shown.preview.transfer.restored !== undefined);
   const confirm = confirmation({ ...action, run, enabled }, () => el.close());
-  const el = dialog(action.title, () => [action.text && h("p", {}, action.text), options, h("div", { class: "outcome" }, effects, erasure, offer), confirm]);
+  const el = dialog(action.title, () => [
+    action.text && h("p", {}, action.text),
+    options,
+    h("div", { class: "outcome" }, effects, erasure, offer),
+    confirm,
+  ]);
   el.addEventListener("close", () => loading.abort());
   options.addEventListener("input", discard);
   if (!action.edits && options.checkValidity()) options.requestSubmit();

@@ -1,7 +1,19 @@
 // The lists of streams and super streams, and the page of a super stream.
 import { get, path, put } from "./api.js";
 import { PHONE, VHOST, count, text } from "./columns.js";
-import { anchor, button, bytes, capitalized, card, fill, h, note, plural, table, withTabs } from "./dom.js";
+import {
+  anchor,
+  button,
+  bytes,
+  capitalized,
+  card,
+  fill,
+  h,
+  note,
+  plural,
+  table,
+  withTabs,
+} from "./dom.js";
 import { NAME_FIELD, formDialog, vhostField, without } from "./form.js";
 import { groupsOf, kafkaGroups } from "./kafka.js";
 import { listPage } from "./list.js";
@@ -13,7 +25,8 @@ import { topicSettings } from "./topicsettings.js";
 
 const SUPER = "/stream/super-streams";
 
-const tiers = (s) => bytes(s.message_bytes) + (s.offloaded_bytes ? ` (${bytes(s.local_bytes)} on disk)` : "");
+const tiers = (s) =>
+  bytes(s.message_bytes) + (s.offloaded_bytes ? ` (${bytes(s.local_bytes)} on disk)` : "");
 
 const FIGURES = [
   count("Stored", "messages", PHONE),
@@ -23,37 +36,92 @@ const FIGURES = [
 ];
 
 function create(ctx, what, isSuper) {
-  formDialog(`New ${what}`, [
-    NAME_FIELD,
-    vhostField(ctx),
-    isSuper && { name: "partitions", label: "Partitions", type: "number", min: 1, max: 1024, placeholder: "3" },
-    isSuper && { name: "keys", label: "Binding keys", hint: "Instead of a count, such as eu,us" },
-    { name: "arguments", label: "Arguments", type: "json", wide: true, hint: 'A JSON object, such as {"x-max-age": "7D"}' },
-  ].filter(Boolean), "Create", async (v) => {
-    const args = enteredArguments(v);
-    const where = path(v.vhost, v.name), bare = Object.fromEntries(Object.entries(args).map(([k, value]) => [k.replace(/^x-/, ""), value]));
-    if (isSuper) await put(SUPER + where, without({ partitions: v.partitions ?? (v.keys ? "" : 3), "binding-keys": v.keys, arguments: bare }));
-    else await put(`/queues${where}`, { durable: true, arguments: { ...args, "x-queue-type": "stream" } });
-    return `${capitalized(what)} ${v.name} created.`;
-  }, { more: { title: "Tiered storage", fields: argumentFields("stream") } });
+  formDialog(
+    `New ${what}`,
+    [
+      NAME_FIELD,
+      vhostField(ctx),
+      isSuper && {
+        name: "partitions",
+        label: "Partitions",
+        type: "number",
+        min: 1,
+        max: 1024,
+        placeholder: "3",
+      },
+      isSuper && { name: "keys", label: "Binding keys", hint: "Instead of a count, such as eu,us" },
+      {
+        name: "arguments",
+        label: "Arguments",
+        type: "json",
+        wide: true,
+        hint: 'A JSON object, such as {"x-max-age": "7D"}',
+      },
+    ].filter(Boolean),
+    "Create",
+    async (v) => {
+      const args = enteredArguments(v);
+      const where = path(v.vhost, v.name),
+        bare = Object.fromEntries(
+          Object.entries(args).map(([k, value]) => [k.replace(/^x-/, ""), value]),
+        );
+      if (isSuper)
+        await put(
+          SUPER + where,
+          without({
+            partitions: v.partitions ?? (v.keys ? "" : 3),
+            "binding-keys": v.keys,
+            arguments: bare,
+          }),
+        );
+      else
+        await put(`/queues${where}`, {
+          durable: true,
+          arguments: { ...args, "x-queue-type": "stream" },
+        });
+      return `${capitalized(what)} ${v.name} created.`;
+    },
+    { more: { title: "Tiered storage", fields: argumentFields("stream") } },
+  );
 }
 
 export function streams(ctx) {
   const [tab = "", vhost, name] = ctx.rest;
   if (tab === "super" && name) return superStream(ctx, vhost, name);
   const page = tab === "kafka" ? kafkaGroups(ctx, vhost, name) : list(ctx, tab === "super");
-  return withTabs(page, "Kinds of streams", "streams", [["", "Streams"], ["super", "Super streams"], ["kafka", "Kafka groups"]], tab);
+  return withTabs(
+    page,
+    "Kinds of streams",
+    "streams",
+    [
+      ["", "Streams"],
+      ["super", "Super streams"],
+      ["kafka", "Kafka groups"],
+    ],
+    tab,
+  );
 }
 
 function list(ctx, isSuper) {
   const what = isSuper ? "super stream" : "stream";
   return listPage(ctx, {
-    title: `${capitalized(what)}s`, what: `${what}s`, vhosts: true, sort: "max_offset_lag", desc: true,
-    where: () => (isSuper ? SUPER : "/queues") + ctx.scope, query: { type: "stream" },
-    fields: "local_bytes,offloaded_bytes", empty: `There are no ${what}s here yet.`,
+    title: `${capitalized(what)}s`,
+    what: `${what}s`,
+    vhosts: true,
+    sort: "max_offset_lag",
+    desc: true,
+    where: () => (isSuper ? SUPER : "/queues") + ctx.scope,
+    query: { type: "stream" },
+    fields: "local_bytes,offloaded_bytes",
+    empty: `There are no ${what}s here yet.`,
     actions: button(`New ${what}`, () => create(ctx, what, isSuper), "primary"),
     columns: [
-      { title: "Name", sort: "name", class: "name", cell: (s) => (isSuper ? anchor(s.name, "streams", "super", s.vhost, s.name) : queueLink(s)) },
+      {
+        title: "Name",
+        sort: "name",
+        class: "name",
+        cell: (s) => (isSuper ? anchor(s.name, "streams", "super", s.vhost, s.name) : queueLink(s)),
+      },
       VHOST,
       ...(isSuper ? [count("Partitions", "partition_count")] : []),
       ...FIGURES,
@@ -62,23 +130,58 @@ function list(ctx, isSuper) {
 }
 
 function superStream(ctx, vhost, name) {
-  const where = SUPER + path(vhost, name), partitions = h("div", { class: "grid" });
+  const where = SUPER + path(vhost, name),
+    partitions = h("div", { class: "grid" });
   let names = [];
   const refresh = async (signal) => {
     const s = await get(where, {}, signal);
     names = [...new Set(s.partitions.map((p) => p.name))]; // a stream can have several keys
-    const cards = await Promise.all([groupsOf(vhost, { topic: name }, signal), topicSettings(where, signal)]);
-    fill(partitions, note("The exchange ", exchangeLink(vhost, name), ` routes to ${plural(s.partition_count, "stream")} with ${plural(s.messages, "message")}.`,
-      s.offloaded_bytes > 0 && ` ${bytes(s.local_bytes)} is on disk, and ${bytes(s.offloaded_bytes)} is offloaded.`),
-      cards, card("Partitions", table("Partitions", [
-        { title: "Stream", cell: (p) => queueLink({ vhost, name: p.name }) },
-        text("Key", "binding_key"),
-        ...FIGURES.map((c) => ({ ...c, class: c.phone ? "" : "optional" })),
-      ], s.partitions, "No partitions.")));
+    const cards = await Promise.all([
+      groupsOf(vhost, { topic: name }, signal),
+      topicSettings(where, signal),
+    ]);
+    fill(
+      partitions,
+      note(
+        "The exchange ",
+        exchangeLink(vhost, name),
+        ` routes to ${plural(s.partition_count, "stream")} with ${plural(s.messages, "message")}.`,
+        s.offloaded_bytes > 0 &&
+          ` ${bytes(s.local_bytes)} is on disk, and ${bytes(s.offloaded_bytes)} is offloaded.`,
+      ),
+      cards,
+      card(
+        "Partitions",
+        table(
+          "Partitions",
+          [
+            { title: "Stream", cell: (p) => queueLink({ vhost, name: p.name }) },
+            text("Key", "binding_key"),
+            ...FIGURES.map((c) => ({ ...c, class: c.phone ? "" : "optional" })),
+          ],
+          s.partitions,
+          "No partitions.",
+        ),
+      ),
+    );
   };
   return objectPage(ctx, {
-    kind: "super stream", name, vhost, list: "streams/super", refresh,
-    removal: { where, erases: true, text: `The exchange ${name}, its partitions and their messages will be deleted.` },
-    content: [card("Search all partitions", topicSearch(vhost, () => names)), partitions],
+    kind: "super stream",
+    name,
+    vhost,
+    list: "streams/super",
+    refresh,
+    removal: {
+      where,
+      erases: true,
+      text: `The exchange ${name}, its partitions and their messages will be deleted.`,
+    },
+    content: [
+      card(
+        "Search all partitions",
+        topicSearch(vhost, () => names),
+      ),
+      partitions,
+    ],
   });
 }

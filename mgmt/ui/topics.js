@@ -1,7 +1,20 @@
 // Kafka topics: the list, and the page of one.
 import { get, path, post, put } from "./api.js";
 import { OPTIONAL, PHONE, VHOST, count, size } from "./columns.js";
-import { anchor, badge, button, buttonRow, bytes, card, fill, h, num, plural, table, tile } from "./dom.js";
+import {
+  anchor,
+  badge,
+  button,
+  buttonRow,
+  bytes,
+  card,
+  fill,
+  h,
+  num,
+  plural,
+  table,
+  tile,
+} from "./dom.js";
 import { NAME_FIELD, formDialog, vhostField, without } from "./form.js";
 import { groupsOf } from "./kafka.js";
 import { listPage } from "./list.js";
@@ -14,38 +27,76 @@ const TOPICS = "/kafka/topics";
 const MAIN_SETTINGS = ["retention.ms", "retention.bytes", "cleanup.policy"];
 
 const isMain = ({ name }) => MAIN_SETTINGS.includes(name);
-const offline = (n) => n > 0 && [" ", badge("offline", "A partition's stream has been deleted", "warn")];
+const offline = (n) =>
+  n > 0 && [" ", badge("offline", "A partition's stream has been deleted", "warn")];
 
-const create = (ctx) => formDialog("New topic", [
-  NAME_FIELD,
-  { ...vhostField(ctx), hint: "Kafka clients see only one vhost" },
-  { name: "partitions", label: "Partitions", type: "number", min: 1, placeholder: "default" },
-  ...MAIN_SETTINGS.map((name) => ({ name, label: name, placeholder: "default" })),
-], "Create", async ({ name, vhost, partitions, ...settings }) => {
-  await put(TOPICS + path(vhost, name), { partitions, settings: without(settings) });
-  return `Topic ${name} created.`;
-});
+const create = (ctx) =>
+  formDialog(
+    "New topic",
+    [
+      NAME_FIELD,
+      { ...vhostField(ctx), hint: "Kafka clients see only one vhost" },
+      { name: "partitions", label: "Partitions", type: "number", min: 1, placeholder: "default" },
+      ...MAIN_SETTINGS.map((name) => ({ name, label: name, placeholder: "default" })),
+    ],
+    "Create",
+    async ({ name, vhost, partitions, ...settings }) => {
+      await put(TOPICS + path(vhost, name), { partitions, settings: without(settings) });
+      return `Topic ${name} created.`;
+    },
+  );
 
-export const topics = (ctx) => (ctx.rest.length === 2 ? topic(ctx, ...ctx.rest) : listPage(ctx, {
-  title: "Topics", what: "topics", vhosts: true, sort: "name", where: () => TOPICS + ctx.scope, empty: "There are no topics here yet.",
-  actions: button("New topic", () => create(ctx), "primary"),
-  columns: [
-    { title: "Name", sort: "name", class: "name", cell: (t) => [anchor(t.name, "topics", t.vhost, t.name), offline(t.offline_count)] },
-    VHOST, count("Partitions", "partition_count"), count("Stored", "messages", PHONE), size("Size", "message_bytes"),
-    count("Groups", "group_count"), count("Lag", "lag", PHONE),
-  ],
-}));
+export const topics = (ctx) =>
+  ctx.rest.length === 2
+    ? topic(ctx, ...ctx.rest)
+    : listPage(ctx, {
+        title: "Topics",
+        what: "topics",
+        vhosts: true,
+        sort: "name",
+        where: () => TOPICS + ctx.scope,
+        empty: "There are no topics here yet.",
+        actions: button("New topic", () => create(ctx), "primary"),
+        columns: [
+          {
+            title: "Name",
+            sort: "name",
+            class: "name",
+            cell: (t) => [anchor(t.name, "topics", t.vhost, t.name), offline(t.offline_count)],
+          },
+          VHOST,
+          count("Partitions", "partition_count"),
+          count("Stored", "messages", PHONE),
+          size("Size", "message_bytes"),
+          count("Groups", "group_count"),
+          count("Lag", "lag", PHONE),
+        ],
+      });
 
 /** @param {string} where @param {{ name: string, value: string, own: boolean }[]} current */
 function changeSettings(where, current) {
-  const all = current.map(({ name, value, own }) => ({ name, label: name, value: own ? value : "", placeholder: own ? "default" : value }));
+  const all = current.map(({ name, value, own }) => ({
+    name,
+    label: name,
+    value: own ? value : "",
+    placeholder: own ? "default" : value,
+  }));
   previewDialog({
-    title: "Change settings", verb: "Save", kind: "primary", text: "An empty field selects the value of a policy or the default.",
-    fields: all.filter(isMain), more: { title: "Other settings", fields: all.filter((f) => !isMain(f)) }, edits: true,
+    title: "Change settings",
+    verb: "Save",
+    kind: "primary",
+    text: "An empty field selects the value of a policy or the default.",
+    fields: all.filter(isMain),
+    more: { title: "Other settings", fields: all.filter((f) => !isMain(f)) },
+    edits: true,
     request: (v) => {
       const changes = all.filter((f) => v[f.name] !== f.value).map((f) => [f.name, v[f.name]]);
       if (changes.length === 0) throw new Error("Change a setting first.");
-      return { method: "POST", where: `${where}/settings`, body: { settings: Object.fromEntries(changes) } };
+      return {
+        method: "POST",
+        where: `${where}/settings`,
+        body: { settings: Object.fromEntries(changes) },
+      };
     },
     details: ({ settings }) => settings?.map((s) => `${s.name}: ${s.old_value} → ${s.new_value}`),
     done: () => "Settings saved.",
@@ -53,40 +104,97 @@ function changeSettings(where, current) {
 }
 
 /** @param {string} where @param {number} current */
-const addPartitions = (where, current) => formDialog("Add partitions", [{
-  name: "partitions", label: "New total", type: "number", min: current + 1, value: current, required: true, wide: true,
-  hint: "This cannot be undone. A key then goes to another partition than before, so its order can break once.",
-}], "Add", async (v) => {
-  await post(`${where}/partitions`, v);
-  return `The topic has ${v.partitions} partitions.`;
-});
+const addPartitions = (where, current) =>
+  formDialog(
+    "Add partitions",
+    [
+      {
+        name: "partitions",
+        label: "New total",
+        type: "number",
+        min: current + 1,
+        value: current,
+        required: true,
+        wide: true,
+        hint: "This cannot be undone. A key then goes to another partition than before, so its order can break once.",
+      },
+    ],
+    "Add",
+    async (v) => {
+      await post(`${where}/partitions`, v);
+      return `The topic has ${v.partitions} partitions.`;
+    },
+  );
 
 function topic(ctx, vhost, name) {
-  const where = TOPICS + path(vhost, name), body = h("div", { class: "grid" }), actions = buttonRow();
+  const where = TOPICS + path(vhost, name),
+    body = h("div", { class: "grid" }),
+    actions = buttonRow();
   let t;
   const refresh = async (signal) => {
     t = await get(where, {}, signal);
     const groups = await groupsOf(vhost, { topic: name }, signal);
     const shown = t.settings.filter((s) => s.own || isMain(s));
-    fill(actions,
+    fill(
+      actions,
       shown.length > 0 && button("Change settings", () => changeSettings(where, t.settings)),
-      button("Add partitions", () => addPartitions(where, t.partition_count)));
-    fill(body,
-      h("div", { class: "tiles" },
+      button("Add partitions", () => addPartitions(where, t.partition_count)),
+    );
+    fill(
+      body,
+      h(
+        "div",
+        { class: "tiles" },
         tile("Stored", num(t.messages), plural(t.partition_count, "partition")),
-        tile("Size", bytes(t.message_bytes), t.offloaded_bytes > 0 && `${bytes(t.offloaded_bytes)} offloaded`),
-        tile("Max lag", num(t.lag), plural(t.group_count, "group"))),
+        tile(
+          "Size",
+          bytes(t.message_bytes),
+          t.offloaded_bytes > 0 && `${bytes(t.offloaded_bytes)} offloaded`,
+        ),
+        tile("Max lag", num(t.lag), plural(t.group_count, "group")),
+      ),
       groups,
-      card("Partitions", table("Partitions", [
-        count("Partition", "partition"),
-        { title: "Stream", class: "source", cell: (p) => (p.online ? anchor(p.stream, "queues", vhost, p.stream) : [p.stream, offline(1)]) },
-        count("First", "first_offset", OPTIONAL), count("End", "end_offset", OPTIONAL), count("Stored", "messages"), size("Size", "message_bytes", OPTIONAL),
-      ], t.partitions, "No partitions are visible.")),
-      shown.length > 0 && card("Settings", h("div", { class: "settings" }, settingFacts(shown.map((s) => [s.name, s.value])))));
+      card(
+        "Partitions",
+        table(
+          "Partitions",
+          [
+            count("Partition", "partition"),
+            {
+              title: "Stream",
+              class: "source",
+              cell: (p) =>
+                p.online ? anchor(p.stream, "queues", vhost, p.stream) : [p.stream, offline(1)],
+            },
+            count("First", "first_offset", OPTIONAL),
+            count("End", "end_offset", OPTIONAL),
+            count("Stored", "messages"),
+            size("Size", "message_bytes", OPTIONAL),
+          ],
+          t.partitions,
+          "No partitions are visible.",
+        ),
+      ),
+      shown.length > 0 &&
+        card(
+          "Settings",
+          h("div", { class: "settings" }, settingFacts(shown.map((s) => [s.name, s.value]))),
+        ),
+    );
   };
   return objectPage(ctx, {
-    kind: "topic", name, vhost, refresh, actions,
+    kind: "topic",
+    name,
+    vhost,
+    refresh,
+    actions,
     removal: { where, erases: true, text: `The topic ${name} and its records will be deleted.` },
-    content: [body, card("Search all partitions", topicSearch(vhost, () => t.partitions.filter((p) => p.online).map((p) => p.stream)))],
+    content: [
+      body,
+      card(
+        "Search all partitions",
+        topicSearch(vhost, () => t.partitions.filter((p) => p.online).map((p) => p.stream)),
+      ),
+    ],
   });
 }

@@ -1,7 +1,22 @@
 // The Trash page: removed messages and deleted objects.
 import { get, path } from "./api.js";
 import { OPTIONAL, actionColumn, size, text } from "./columns.js";
-import { anchor, badge, button, buttonRow, bytes, card, date, duration, fill, h, heading, num, plural, table } from "./dom.js";
+import {
+  anchor,
+  badge,
+  button,
+  buttonRow,
+  bytes,
+  card,
+  date,
+  duration,
+  fill,
+  h,
+  heading,
+  num,
+  plural,
+  table,
+} from "./dom.js";
 import { dialog, form, without } from "./form.js";
 import { fetchFull } from "./messages.js";
 import { SHOWN, messageRow, messageTable } from "./messagetable.js";
@@ -10,20 +25,36 @@ import { describeRestored, describeShortfall, keepTime, restore, trashRequest } 
 
 /** @typedef {import("./undo.js").Step} Step */
 
-const REASONS = ["purged", "deleted", "rejected", "expired", "max_length", "delivery_limit", "unroutable", "acknowledged"];
+const REASONS = [
+  "purged",
+  "deleted",
+  "rejected",
+  "expired",
+  "max_length",
+  "delivery_limit",
+  "unroutable",
+  "acknowledged",
+];
 const ALL = 2 ** 31 - 1; // messages
 
 /** @param {Step} step */
 function restoreDialog(step) {
   previewDialog({
-    title: `Restore ${step.source ?? step.vhost}`, verb: "Restore", kind: "primary",
-    text: step.source && "Messages are appended to their queue. Their TTLs and delivery counts start again.",
+    title: `Restore ${step.source ?? step.vhost}`,
+    verb: "Restore",
+    kind: "primary",
+    text:
+      step.source &&
+      "Messages are appended to their queue. Their TTLs and delivery counts start again.",
     fields: step.source ? [{ name: "to", label: "Destination", placeholder: step.source }] : [],
     request: (v) => trashRequest("restore", step, { ...without(v), limit: ALL }),
-    details: ({ transfer: t }) => [
-      ...describeRestored(t.restored, "will be restored"), `${t.more ? "At least " : ""}${plural(t.done, "message")} will be restored.`,
-      t.failed > 0 && `${num(t.failed)} cannot be restored:`, ...describeShortfall(t, ""),
-    ].filter(Boolean),
+    details: ({ transfer: t }) =>
+      [
+        ...describeRestored(t.restored, "will be restored"),
+        `${t.more ? "At least " : ""}${plural(t.done, "message")} will be restored.`,
+        t.failed > 0 && `${num(t.failed)} cannot be restored:`,
+        ...describeShortfall(t, ""),
+      ].filter(Boolean),
     perform: (_request, _shown, progress, v) => restore([{ ...step, ...without(v) }], progress),
     done: (result) => result,
   });
@@ -32,45 +63,66 @@ function restoreDialog(step) {
 /** @param {Step} step */
 function browseDialog({ vhost, ...selection }) {
   const where = `/trash${path(vhost, "messages")}`;
-  const rows = messageTable(), status = h("p", { class: "quiet", "aria-live": "polite" }), more = buttonRow();
+  const rows = messageTable(),
+    status = h("p", { class: "quiet", "aria-live": "polite" }),
+    more = buttonRow();
   const load = async (cursor) => {
     const query = { ...selection, cursor, count: 20, truncate: SHOWN };
     fill(more);
     try {
       const page = await get(where, query);
-      rows.append(...page.messages.map((m, index) =>
-        messageRow(vhost, m, { index, open: false, fetchFull: () => fetchFull(where, query, index, { sequence: m.sequence }) })));
+      rows.append(
+        ...page.messages.map((m, index) =>
+          messageRow(vhost, m, {
+            index,
+            open: false,
+            fetchFull: () => fetchFull(where, query, index, { sequence: m.sequence }),
+          }),
+        ),
+      );
       fill(status, `${num(rows.tBodies.length)} shown.`);
       fill(more, page.more && button("More", () => load(page.cursor)));
     } catch (e) {
       fill(status, e.message);
     }
   };
-  dialog(`Removed from ${selection.source}`, () => [h("div", { class: "messages" }, rows), status, more]).classList.add("wide");
+  dialog(`Removed from ${selection.source}`, () => [
+    h("div", { class: "messages" }, rows),
+    status,
+    more,
+  ]).classList.add("wide");
   load();
 }
 
 /** @param {Step} step */
 function emptyDialog(step) {
   previewDialog({
-    title: "Remove from the trash", verb: "Remove permanently",
+    title: "Remove from the trash",
+    verb: "Remove permanently",
     request: () => trashRequest("empty", step),
     done: ({ messages }) => `${plural(messages, "message")} removed permanently.`,
   });
 }
 
 /** @param {Step} step @param {boolean} browsable */
-const actions = (step, browsable) => buttonRow(
-  browsable && button("Browse", () => browseDialog(step), "small"),
-  button("Restore…", () => restoreDialog(step), "small"), button("Remove…", () => emptyDialog(step), "small danger"));
+const actions = (step, browsable) =>
+  buttonRow(
+    browsable && button("Browse", () => browseDialog(step), "small"),
+    button("Restore…", () => restoreDialog(step), "small"),
+    button("Remove…", () => emptyDialog(step), "small danger"),
+  );
 
 const sourceCell = (e) => [
-  e.source_deleted || e.vhost_deleted ? e.name : anchor(e.name, e.type === "exchange" ? "exchanges" : "queues", e.vhost, e.name),
+  e.source_deleted || e.vhost_deleted
+    ? e.name
+    : anchor(e.name, e.type === "exchange" ? "exchanges" : "queues", e.vhost, e.name),
   e.type !== "queue" && [" ", badge(e.type, "Type")],
 ];
 
 export function trash(ctx) {
-  const note = h("p", { class: "note" }), list = h("div", {}), foot = h("div", { class: "tools" });
+  const note = h("p", { class: "note" }),
+    list = h("div", {}),
+    foot = h("div", { class: "tools" });
   const fields = [
     { name: "source", label: "Queue, stream or topic" },
     { name: "removal_reason", label: "Reason", type: "select", options: [["", "any"], ...REASONS] },
@@ -86,41 +138,111 @@ export function trash(ctx) {
     ctx.refresh();
   };
   const refresh = async (signal) => {
-    const filter = without(Object.fromEntries(fields.map(({ name, type }) => {
-      const value = ctx.query.get(name) ?? "";
-      return [name, (type === "datetime-local" && new Date(value).toJSON()) || value];
-    })));
+    const filter = without(
+      Object.fromEntries(
+        fields.map(({ name, type }) => {
+          const value = ctx.query.get(name) ?? "";
+          return [name, (type === "datetime-local" && new Date(value).toJSON()) || value];
+        }),
+      ),
+    );
     const found = await get(`/trash${ctx.scope}`, filter, signal);
     const { enabled, keep, entries, entries_omitted: omitted } = found;
-    const usage = found.max_bytes === undefined ? "" : ` The trash uses ${bytes(found.bytes)} of ${bytes(found.max_bytes)}.`;
-    const stepOf = (e) => ({ vhost: e.vhost, id: e.id, ...filter, source: e.name, held: e.type === "exchange" });
+    const usage =
+      found.max_bytes === undefined
+        ? ""
+        : ` The trash uses ${bytes(found.bytes)} of ${bytes(found.max_bytes)}.`;
+    const stepOf = (e) => ({
+      vhost: e.vhost,
+      id: e.id,
+      ...filter,
+      source: e.name,
+      held: e.type === "exchange",
+    });
     const actionsOf = (e) => {
       if (e.type === "vhost") return actions({ vhost: e.vhost, id: e.id }, false);
-      return e.vhost_deleted ? "Restore its vhost first." : actions(stepOf(e), e.type !== "topic" && e.messages > 0);
+      return e.vhost_deleted
+        ? "Restore its vhost first."
+        : actions(stepOf(e), e.type !== "topic" && e.messages > 0);
     };
-    fill(note, enabled ? `Stored messages that left a durable queue unprocessed, and deleted queues, streams and vhosts, are kept for up to ${keepTime(keep)}.${usage}`
-      : "The trash is off. It needs a data directory and the broker's setting --trash-keep.");
-    fill(list, table("Entries", [
-      { title: "ID", class: "optional", cell: (e) => String(e.id) },
-      { title: "Source", class: "source", cell: sourceCell },
-      text("Vhost", "vhost", OPTIONAL),
-      { title: "Reason", cell: (e) => [e.reason, e.by && ` by ${e.by}`, e.no_destination && [" ", badge("no destination", "No queue accepted the dead letters", "warn")]] },
-      { title: "Messages", num: true, cell: (e) => [num(e.messages), e.messages_evicted > 0 && [" ", badge(`${num(e.messages_evicted)} evicted`, "The trash was full", "warn")]] },
-      size("Size", "message_bytes", OPTIONAL),
-      { title: "Removed", class: "optional", cell: (e) => date(e.first_removed_at) },
-      { title: "Kept for", num: true, class: "optional", cell: (e) => duration(e.kept_until - Date.now()) },
-      actionColumn(actionsOf),
-    ], entries, "No entries."));
-    const oneSource = filter.source && entries.length > 1 && entries.every((e) => e.vhost === entries[0].vhost && !e.vhost_deleted);
+    fill(
+      note,
+      enabled
+        ? `Stored messages that left a durable queue unprocessed, and deleted queues, streams and vhosts, are kept for up to ${keepTime(keep)}.${usage}`
+        : "The trash is off. It needs a data directory and the broker's setting --trash-keep.",
+    );
+    fill(
+      list,
+      table(
+        "Entries",
+        [
+          { title: "ID", class: "optional", cell: (e) => String(e.id) },
+          { title: "Source", class: "source", cell: sourceCell },
+          text("Vhost", "vhost", OPTIONAL),
+          {
+            title: "Reason",
+            cell: (e) => [
+              e.reason,
+              e.by && ` by ${e.by}`,
+              e.no_destination && [
+                " ",
+                badge("no destination", "No queue accepted the dead letters", "warn"),
+              ],
+            ],
+          },
+          {
+            title: "Messages",
+            num: true,
+            cell: (e) => [
+              num(e.messages),
+              e.messages_evicted > 0 && [
+                " ",
+                badge(`${num(e.messages_evicted)} evicted`, "The trash was full", "warn"),
+              ],
+            ],
+          },
+          size("Size", "message_bytes", OPTIONAL),
+          { title: "Removed", class: "optional", cell: (e) => date(e.first_removed_at) },
+          {
+            title: "Kept for",
+            num: true,
+            class: "optional",
+            cell: (e) => duration(e.kept_until - Date.now()),
+          },
+          actionColumn(actionsOf),
+        ],
+        entries,
+        "No entries.",
+      ),
+    );
+    const oneSource =
+      filter.source &&
+      entries.length > 1 &&
+      entries.every((e) => e.vhost === entries[0].vhost && !e.vhost_deleted);
     foot.hidden = !oneSource && omitted === 0;
-    fill(foot, omitted > 0 && h("span", {}, `${plural(omitted, "older entry is", "older entries are")} not shown.`),
-      oneSource && [h("span", {}, "All matching entries:"), actions({ vhost: entries[0].vhost, ...filter }, true)]);
+    fill(
+      foot,
+      omitted > 0 &&
+        h("span", {}, `${plural(omitted, "older entry is", "older entries are")} not shown.`),
+      oneSource && [
+        h("span", {}, "All matching entries:"),
+        actions({ vhost: entries[0].vhost, ...filter }, true),
+      ],
+    );
   };
   return {
-    title: "Trash", vhosts: true, every: 5000, refresh,
+    title: "Trash",
+    vhosts: true,
+    every: 5000,
+    refresh,
     content: [
       heading(h("h1", {}, "Trash")),
-      card("", note, form(fields, [{ text: "Filter", kind: "", run: apply }], { label: "Filter the trash" }), foot),
+      card(
+        "",
+        note,
+        form(fields, [{ text: "Filter", kind: "", run: apply }], { label: "Filter the trash" }),
+        foot,
+      ),
       h("section", { class: "card flush trash" }, list),
     ],
   };

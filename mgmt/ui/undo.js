@@ -9,21 +9,32 @@ const BATCH = 5000; // messages per request
 const OFFERED = 60_000; // ms
 
 /** @param {number} ms */
-export const keepTime = (ms) => (ms % 3_600_000 === 0 ? plural(ms / 3_600_000, "hour") : duration(ms));
+export const keepTime = (ms) =>
+  ms % 3_600_000 === 0 ? plural(ms / 3_600_000, "hour") : duration(ms);
 
 /** @param {Undo} undo */
 export const describeUndo = ({ possible, limits, keep }) =>
-  [possible ? `${limits.length > 0 ? "Only a part" : "This"} can be undone from the trash within ${keepTime(keep)}.` : "This cannot be undone.", ...limits].join(" ");
+  [
+    possible
+      ? `${limits.length > 0 ? "Only a part" : "This"} can be undone from the trash within ${keepTime(keep)}.`
+      : "This cannot be undone.",
+    ...limits,
+  ].join(" ");
 
 /** @param {"restore" | "empty"} verb @param {Step} step @param {object} [options] Not for a vhost. */
-export const trashRequest = (verb, { vhost, ...body }, options) => (body.source
-  ? { method: "POST", where: `/trash${path(vhost, verb)}`, body: { ...body, ...options } }
-  : { method: "POST", where: `/trash${path(vhost, `${verb}-vhost`)}`, body });
+export const trashRequest = (verb, { vhost, ...body }, options) =>
+  body.source
+    ? { method: "POST", where: `/trash${path(vhost, verb)}`, body: { ...body, ...options } }
+    : { method: "POST", where: `/trash${path(vhost, `${verb}-vhost`)}`, body };
 
 /** Returns sentences about the objects of a restore. @param {any} restored @param {string} predicate */
 export function describeRestored(restored, predicate) {
   const { objects = [], notes = [] } = restored ?? {};
-  return [...objects.slice(0, 3).map((o) => `The ${o.type} ${o.name} ${predicate}.`), objects.length > 3 && "There are more.", ...notes].filter(Boolean);
+  return [
+    ...objects.slice(0, 3).map((o) => `The ${o.type} ${o.name} ${predicate}.`),
+    objects.length > 3 && "There are more.",
+    ...notes,
+  ].filter(Boolean);
 }
 
 /**
@@ -31,18 +42,23 @@ export function describeRestored(restored, predicate) {
  * @param {Step[]} steps @param {HTMLElement} progress
  */
 export async function restore(steps, progress) {
-  const sentences = [], problems = new Set();
+  const sentences = [],
+    problems = new Set();
   let done = 0;
   for (const step of steps) {
     try {
       for (let last = { more: true }; last.more;) {
         if (!progress.isConnected) throw new Error("The restore was stopped.");
         fill(progress, `${num(done)} restored…`);
-        const { where, body } = trashRequest("restore", step, { limit: BATCH, cursor: last.cursor });
+        const { where, body } = trashRequest("restore", step, {
+          limit: BATCH,
+          cursor: last.cursor,
+        });
         last = await post(where, body);
         done += last.done;
         sentences.push(...describeRestored(last.restored, "is back"));
-        for (const problem of describeShortfall(last, "Others stay in the trash: ")) problems.add(problem);
+        for (const problem of describeShortfall(last, "Others stay in the trash: "))
+          problems.add(problem);
       }
     } catch (e) {
       problems.add(e.message);
@@ -55,7 +71,8 @@ export async function restore(steps, progress) {
 }
 
 /** The UI never restores at the cost of other messages. @param {string} reason */
-const withoutDropsHint = (reason) => reason.replace(/add --allow-drops \(.*\)$/, "restore to another queue.");
+const withoutDropsHint = (reason) =>
+  reason.replace(/add --allow-drops \(.*\)$/, "restore to another queue.");
 
 /**
  * Returns sentences about the messages that a restore has left in the trash, or has not found there.
@@ -84,21 +101,39 @@ export function offerUndo(text, undos) {
   if (undos.length > 0) document.querySelector(".toast.undo:not(:has(:disabled))")?.remove();
   if (!undos.some((u) => u.possible)) return toast(text);
   dispatchEvent(new Event("changed"));
-  const partial = undos.some((u) => u.steps_omitted > 0) ? ["Further queues are listed in the trash."] : [];
-  const status = h("p", {}, [text, ...new Set(undos.flatMap((u) => u.limits)), ...partial].join(" "));
-  const undo = button("Undo", async () => {
-    clearTimeout(timer);
-    undo.disabled = true;
-    try {
-      toast(await restore(stepsOf(undos), status));
-      el.remove();
-    } catch (e) {
-      fill(status, e.message);
-      undo.disabled = false;
-    }
-  }, "small");
-  const el = h("div", { class: "toast undo" }, status,
-    buttonRow(undo, button("Dismiss", () => el.remove(), "small"), anchor("Open the trash", "trash")));
+  const partial = undos.some((u) => u.steps_omitted > 0)
+    ? ["Further queues are listed in the trash."]
+    : [];
+  const status = h(
+    "p",
+    {},
+    [text, ...new Set(undos.flatMap((u) => u.limits)), ...partial].join(" "),
+  );
+  const undo = button(
+    "Undo",
+    async () => {
+      clearTimeout(timer);
+      undo.disabled = true;
+      try {
+        toast(await restore(stepsOf(undos), status));
+        el.remove();
+      } catch (e) {
+        fill(status, e.message);
+        undo.disabled = false;
+      }
+    },
+    "small",
+  );
+  const el = h(
+    "div",
+    { class: "toast undo" },
+    status,
+    buttonRow(
+      undo,
+      button("Dismiss", () => el.remove(), "small"),
+      anchor("Open the trash", "trash"),
+    ),
+  );
   const timer = setTimeout(() => el.remove(), OFFERED);
   document.getElementById("toasts").append(el);
 }

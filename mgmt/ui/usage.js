@@ -1,7 +1,22 @@
 // The Usage page: the resources and limits of vhosts and users.
 import { get, path } from "./api.js";
 import { OPTIONAL, count, size, text } from "./columns.js";
-import { anchor, badge, badgeList, bytes, card, duration, fill, h, heading, note, num, plural, table, tile } from "./dom.js";
+import {
+  anchor,
+  badge,
+  badgeList,
+  bytes,
+  card,
+  duration,
+  fill,
+  h,
+  heading,
+  note,
+  num,
+  plural,
+  table,
+  tile,
+} from "./dom.js";
 import { amount, limitForm } from "./limits.js";
 
 const TOP = 100; // rows
@@ -15,10 +30,19 @@ const DISK = [
   ["total_bytes", "Total", ""],
 ];
 
-const omitted = (n, noun) => n > 0 && note(`${plural(n, `other ${noun} is`, `other ${noun}s are`)} not shown. firemq ctl usage lists all.`);
+const omitted = (n, noun) =>
+  n > 0 &&
+  note(
+    `${plural(n, `other ${noun} is`, `other ${noun}s are`)} not shown. firemq ctl usage lists all.`,
+  );
 const reached = {
   title: "At limit",
-  cell: (owner) => badgeList(owner.limits.filter((l) => l.reached).map((l) => badge(l.name, amount(l.name, l.max), "warn"))),
+  cell: (owner) =>
+    badgeList(
+      owner.limits
+        .filter((l) => l.reached)
+        .map((l) => badge(l.name, amount(l.name, l.max), "warn")),
+    ),
 };
 
 export const usage = (ctx) => (ctx.rest[0] ? ofVHost(ctx, ctx.rest[0]) : ofBroker());
@@ -27,32 +51,80 @@ function ofBroker() {
   const body = h("div", { class: "grid" });
   const refresh = async (signal) => {
     const u = await get("/usage", { top: TOP }, signal);
-    fill(body,
-      card("Vhosts", table("Vhosts", [
-        { title: "Vhost", class: "name", cell: (v) => anchor(v.name, "usage", v.name) },
-        size("Stored", "stored_bytes"),
-        { title: "Max bytes", num: true, class: "optional", cell: (v) => bytes(v.limits.find((l) => l.name === "max-bytes")?.max) },
-        size("Disk", "disk_bytes", OPTIONAL), size("Trash", "trash_bytes", OPTIONAL), size("Memory", "memory_bytes", OPTIONAL),
-        count("Queues", "queues", OPTIONAL), count("Exchanges", "exchanges", OPTIONAL), count("Bindings", "bindings", OPTIONAL), count("Connections", "connections", OPTIONAL), reached,
-      ], u.vhosts, "You have no access to a vhost."), omitted(u.vhosts_omitted, "vhost")),
-      u.disk && card("Data directory", table("Data directory", [
-        { title: "Part", cell: ([, title]) => title },
-        { title: "Size", num: true, cell: ([field]) => bytes(u.disk[field]) },
-        { title: "Description", class: "optional", cell: ([, , text]) => text },
-      ], DISK)),
-      card("Users", table("Users", [
-        text("User", "name", { class: "name" }),
-        count("Connections", "connections"), count("Channels", "channels", OPTIONAL),
-        count("Published", "published", OPTIONAL), size("Published bytes", "published_bytes", OPTIONAL), count("Delivered", "delivered", OPTIONAL), reached,
-      ], u.users, "No connections or traffic since the broker's start."), omitted(u.users_omitted, "user")));
+    fill(
+      body,
+      card(
+        "Vhosts",
+        table(
+          "Vhosts",
+          [
+            { title: "Vhost", class: "name", cell: (v) => anchor(v.name, "usage", v.name) },
+            size("Stored", "stored_bytes"),
+            {
+              title: "Max bytes",
+              num: true,
+              class: "optional",
+              cell: (v) => bytes(v.limits.find((l) => l.name === "max-bytes")?.max),
+            },
+            size("Disk", "disk_bytes", OPTIONAL),
+            size("Trash", "trash_bytes", OPTIONAL),
+            size("Memory", "memory_bytes", OPTIONAL),
+            count("Queues", "queues", OPTIONAL),
+            count("Exchanges", "exchanges", OPTIONAL),
+            count("Bindings", "bindings", OPTIONAL),
+            count("Connections", "connections", OPTIONAL),
+            reached,
+          ],
+          u.vhosts,
+          "You have no access to a vhost.",
+        ),
+        omitted(u.vhosts_omitted, "vhost"),
+      ),
+      u.disk &&
+        card(
+          "Data directory",
+          table(
+            "Data directory",
+            [
+              { title: "Part", cell: ([, title]) => title },
+              { title: "Size", num: true, cell: ([field]) => bytes(u.disk[field]) },
+              { title: "Description", class: "optional", cell: ([, , text]) => text },
+            ],
+            DISK,
+          ),
+        ),
+      card(
+        "Users",
+        table(
+          "Users",
+          [
+            text("User", "name", { class: "name" }),
+            count("Connections", "connections"),
+            count("Channels", "channels", OPTIONAL),
+            count("Published", "published", OPTIONAL),
+            size("Published bytes", "published_bytes", OPTIONAL),
+            count("Delivered", "delivered", OPTIONAL),
+            reached,
+          ],
+          u.users,
+          "No connections or traffic since the broker's start.",
+        ),
+        omitted(u.users_omitted, "user"),
+      ),
+    );
   };
   return { title: "Usage", every: EVERY, refresh, content: [heading(h("h1", {}, "Usage")), body] };
 }
 
-const states = (o) => [
-  ...Object.entries(o.stored_bytes_by_state).map(([state, n]) => `${bytes(n)} ${state.replace("_", " ")}`),
-  o.offloaded_bytes > 0 && `and ${bytes(o.offloaded_bytes)} only in the bucket`,
-].filter(Boolean).join(", ");
+const states = (o) =>
+  [
+    ...Object.entries(o.stored_bytes_by_state).map(
+      ([state, n]) => `${bytes(n)} ${state.replace("_", " ")}`,
+    ),
+    o.offloaded_bytes > 0 && `and ${bytes(o.offloaded_bytes)} only in the bucket`,
+  ]
+    .filter(Boolean)
+    .join(", ");
 
 function objectName(vhost, o) {
   if (o.type === undefined) return o.name;
@@ -64,40 +136,85 @@ const LIMIT_COLUMNS = [
   text("Name", "name"),
   { title: "Used", num: true, cell: (l) => (l.used === undefined ? "–" : amount(l.name, l.used)) },
   { title: "Max", num: true, cell: (l) => amount(l.name, l.max) },
-  { title: "State", cell: (l) => [
-    l.reached ? badge("reached", "Clients wait or are refused", "warn") : badge("ok", "Below the limit", "good"),
-    l.blocked_connections > 0 && ` ${plural(l.blocked_connections, "connection")} blocked`,
-    l.throttled_seconds >= 1 && ` throttled for ${duration(l.throttled_seconds * 1000)} in total`,
-  ] },
+  {
+    title: "State",
+    cell: (l) => [
+      l.reached
+        ? badge("reached", "Clients wait or are refused", "warn")
+        : badge("ok", "Below the limit", "good"),
+      l.blocked_connections > 0 && ` ${plural(l.blocked_connections, "connection")} blocked`,
+      l.throttled_seconds >= 1 && ` throttled for ${duration(l.throttled_seconds * 1000)} in total`,
+    ],
+  },
 ];
 
 function ofVHost(ctx, name) {
-  const tiles = h("div", { class: "tiles" }), limits = h("div", {}), objects = h("div", {}), users = h("div", {});
+  const tiles = h("div", { class: "tiles" }),
+    limits = h("div", {}),
+    objects = h("div", {}),
+    users = h("div", {});
   const refresh = async (signal) => {
     const v = await get(path("usage", name), { top: TOP }, signal);
-    fill(tiles,
-      tile("Stored", bytes(v.stored_bytes), plural(v.messages, "message")), tile("Disk", bytes(v.disk_bytes), `and ${bytes(v.trash_bytes)} of trash`),
-      tile("Memory", bytes(v.memory_bytes), "estimated"), tile("Queues", num(v.queues), plural(v.consumers, "consumer")),
-      tile("Exchanges", num(v.exchanges), plural(v.bindings, "binding")), tile("Connections", num(v.connections), plural(v.channels, "channel")));
+    fill(
+      tiles,
+      tile("Stored", bytes(v.stored_bytes), plural(v.messages, "message")),
+      tile("Disk", bytes(v.disk_bytes), `and ${bytes(v.trash_bytes)} of trash`),
+      tile("Memory", bytes(v.memory_bytes), "estimated"),
+      tile("Queues", num(v.queues), plural(v.consumers, "consumer")),
+      tile("Exchanges", num(v.exchanges), plural(v.bindings, "binding")),
+      tile("Connections", num(v.connections), plural(v.channels, "channel")),
+    );
     fill(limits, table("Limits", LIMIT_COLUMNS, v.limits, "No limits."));
-    const rest = v.objects_omitted > 0 ? [{ ...v.omitted, name: plural(v.objects_omitted, "other object") }] : [];
-    fill(objects, table("Largest objects", [
-      { title: "Name", class: "name", cell: (o) => objectName(name, o) },
-      { title: "Type", class: "optional", cell: (o) => o.type?.replace("_", " ") },
-      count("Messages", "messages", OPTIONAL), size("Stored", "stored_bytes"), size("Disk", "disk_bytes", OPTIONAL), size("Memory", "memory_bytes", OPTIONAL),
-      { title: "States", class: "optional", cell: states },
-    ], [...v.objects, ...rest], "This vhost stores no messages."));
-    fill(users, table("Connections by user", [
-      text("User", "name", { class: "name" }),
-      count("Connections", "connections"), count("Channels", "channels", OPTIONAL), count("Consumers", "consumers", OPTIONAL), count("Exclusive queues", "exclusive_queues", OPTIONAL),
-    ], v.users, ctx.user.monitors ? "No connections." : "You have no connections to this vhost."));
+    const rest =
+      v.objects_omitted > 0
+        ? [{ ...v.omitted, name: plural(v.objects_omitted, "other object") }]
+        : [];
+    fill(
+      objects,
+      table(
+        "Largest objects",
+        [
+          { title: "Name", class: "name", cell: (o) => objectName(name, o) },
+          { title: "Type", class: "optional", cell: (o) => o.type?.replace("_", " ") },
+          count("Messages", "messages", OPTIONAL),
+          size("Stored", "stored_bytes"),
+          size("Disk", "disk_bytes", OPTIONAL),
+          size("Memory", "memory_bytes", OPTIONAL),
+          { title: "States", class: "optional", cell: states },
+        ],
+        [...v.objects, ...rest],
+        "This vhost stores no messages.",
+      ),
+    );
+    fill(
+      users,
+      table(
+        "Connections by user",
+        [
+          text("User", "name", { class: "name" }),
+          count("Connections", "connections"),
+          count("Channels", "channels", OPTIONAL),
+          count("Consumers", "consumers", OPTIONAL),
+          count("Exclusive queues", "exclusive_queues", OPTIONAL),
+        ],
+        v.users,
+        ctx.user.monitors ? "No connections." : "You have no connections to this vhost.",
+      ),
+    );
   };
   const title = `Usage of vhost ${name}`;
   return {
-    title, every: EVERY, refresh, missing: `There is no vhost ${name}.`, back: ["usage", "All vhosts"],
+    title,
+    every: EVERY,
+    refresh,
+    missing: `There is no vhost ${name}.`,
+    back: ["usage", "All vhosts"],
     content: [
-      heading(h("h1", {}, title)), tiles, card("Limits", limits, ctx.user.admin && limitForm("vhost", name)),
-      card("Largest objects", objects), card("Connections by user", users),
+      heading(h("h1", {}, title)),
+      tiles,
+      card("Limits", limits, ctx.user.admin && limitForm("vhost", name)),
+      card("Largest objects", objects),
+      card("Connections by user", users),
     ],
   };
 }
