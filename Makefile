@@ -1,4 +1,4 @@
-# The targets in this file need only Go. "make help" also lists those in make/, which install more.
+# The targets in this file need only Go. Those in make/ install more, and "make help-all" lists them.
 
 # Tests use Go's default flags, so they share the build cache with "go install" and "go test".
 # These targets build the broker as a release does, and so does .ci/run.
@@ -19,7 +19,8 @@ MODULES   = . test bench/paired $(patsubst %/go.mod,%,$(wildcard examples/go/*/g
 GO_WORK   = .cache/workspace/go.work
 WORKSPACE = GOWORK=$(CURDIR)/$(GO_WORK)
 
-.PHONY: build test test-system test-load stress test-stress test-list test-binary clean help
+.PHONY: build test test-system test-load stress test-stress test-list test-binary clean
+.PHONY: help help-all benchmark campaign
 .DELETE_ON_ERROR:
 
 ## Start: Build the static binary ./firemq
@@ -30,7 +31,7 @@ build:
 test: test-binary
 	$(SUITE) test
 
-## Check: The other tests of broker processes, and tests that wait on real timers
+## Start: Run the other tests of broker processes, and tests that wait on real timers
 test-system: test-binary
 	$(SUITE) system
 
@@ -56,13 +57,33 @@ test-binary: $(GO_WORK)
 	GOGC=400 go build -o $(TEST_BIN) ./cmd/firemq
 	go build -C test -o ../.cache/bin/suite ./internal/suite
 
-## Build: Remove all build results and installed dependencies
+## Start: Remove all build results and installed dependencies
 clean:
 	rm -rf firemq dist .cache examples/typescript/dist sdk/ts/dist
 	find . -name node_modules -prune -exec rm -rf {} +
 
+# $(call describe,ASSIGNMENTS) reads the "##" comments of all makefiles.
+describe = awk -f make/help.awk $(1) $(MAKEFILE_LIST)
+
+# $(call enter,PURPOSE) runs the target of that purpose that NAME selects, or lists the names.
+run-named = target=$$($(call describe,entrance=$(1) resolve=1)) && $(MAKE) --no-print-directory $$target
+enter     = $(if $(NAME),$(call run-named,$(1)),$(call describe,entrance=$(1)))
+
+# The "+" marks a recursive make, which then gets -j and -n.
+## More: Run the benchmark NAME=name, or list the names
+benchmark:
+	+@$(call enter,Benchmark)
+
+## More: Run the campaign NAME=name, a long search for faults, or list the names
+campaign:
+	+@$(call enter,Campaign)
+
 help:
-	@awk -f make/help.awk $(MAKEFILE_LIST)
+	@$(call describe,purposes='Start More')
+
+## More: Also list the CI jobs, the further checks and the release targets
+help-all:
+	@$(call describe,purposes='Start More Build Check')
 
 include make/deps.mk make/jobs.mk make/lint.mk make/campaigns.mk make/benchmarks.mk make/release.mk
 include $(wildcard test/*/*.mk sdk/*/sdk.mk)

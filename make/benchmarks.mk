@@ -1,4 +1,4 @@
-# Benchmarks. Run them on an idle machine.
+# Benchmarks. Run them on an idle machine. "make benchmark" names each target without its "bench-".
 
 SECONDS_EACH = 0.5
 RUNS         = 12
@@ -6,7 +6,7 @@ LIMIT        = 1.5
 
 .PHONY: bench bench-mixed bench-compare bench-growth bench-storm bench-federation scale bench-gate bench-allocs profile
 .PHONY: bench-backlog bench-bucket bench-compression bench-tiered bench-trash bench-trash-start pressure cluster-scale
-.PHONY: bench-all bench-serial bench-disk bench-actions bench-large-bucket bench-ratios
+.PHONY: bench-all bench-serial bench-disk bench-actions bench-large-bucket bench-ratios bench-packages
 
 bench-mixed bench-compare bench-backlog bench-federation bench-storm: export FIREMQ_RABBITMQ_DIR := $(CURDIR)/.cache/rabbitmq-4.3
 
@@ -22,8 +22,9 @@ bench-all:
 	done; \
 	test -z "$$failed" || { echo "these parts failed:$$failed; see their logs in .cache/bench"; exit 1; }
 
+bench: bench-packages
 ## Benchmark: All package benchmarks
-bench:
+bench-packages:
 	go test -run='^$$' -bench=. -benchmem ./...
 
 ## Benchmark: Ten minutes of mixed load per broker; rewrites that part of BENCHMARKS.md (needs root)
@@ -59,7 +60,7 @@ bench-disk: test-binary
 bench-actions: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test -C test ./scale -run='^$$' -bench=Actions -benchtime=1x
 
-## Benchmark: Purges, restores and a full queue with the trash, paired with release PREVIOUS, and bench-trash-start
+## Benchmark: Purges, restores and a full queue with the trash, paired with release PREVIOUS, and trash-start
 bench-trash: test-binary .cache/bin/firemq-$(PREVIOUS) bench-trash-start
 	FIREMQ_BIN=$(TEST_BIN) FIREMQ_PREVIOUS_BIN=$(TEST_BIN)-$(PREVIOUS) \
 		go test -C test ./scale -run='^$$' -bench='Trash(Purge|Ring)' -benchtime=5x -timeout=60m -size=256
@@ -118,6 +119,7 @@ scale: build mosquitto
 bench-gate: bench-allocs perftest
 	BASE=$(or $(BASE),$$(git merge-base HEAD main)) bench/run.sh -brokers firemq,base -limit $(LIMIT) amqp amqp10 mqtt
 
+## Benchmark: The allocations of the message path, which must be 0
 bench-allocs:
 	bench/allocs.sh
 

@@ -53,7 +53,7 @@ qualify: test-binary iproute2 strace .cache/bin/firemq-$(PREVIOUS)
 	go test -C test ./kafka -count=1 -run='^TestRollingUpgrade$$' && \
 	go test -C test ./qualify -count=1 -timeout=0 -v -run='^TestQualifyAsRoot$$' -duration=$(DURATION)
 
-## Campaign: Check that "make qualify" finds a loss without an fsync, the majority or a link's confirm (needs root)
+## Campaign: Check that the campaign qualify finds a loss without an fsync, the majority or a link's confirm (needs root)
 qualify-mutations: iproute2 strace
 	go test -C test ./qualify -count=1 -timeout=0 -v -run='^TestCampaignDetectsMutations$$' -mutations
 

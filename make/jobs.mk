@@ -76,7 +76,7 @@ test-tiered: export FIREMQ_PREVIOUS_BIN = $(TEST_BIN)-$(TIERED_FROM)
 tiered-deps: iproute2 kafka .cache/python-kafka/.installed .cache/java-stream/.installed .cache/bin/firemq-$(TIERED_FROM)
 tiered-deps: .cache/seaweedfs/.installed
 
-## Check: Rolling upgrades from earlier releases, each with one cycle of "make qualify" (needs root)
+## Check: Rolling upgrades from earlier releases, each with one cycle of the campaign qualify (needs root)
 test-upgrade: upgrade-deps test-binary
 	set -e; for release in $(UPGRADE_FROM); do FIREMQ_PREVIOUS_BIN=$(TEST_BIN)-$$release $(SUITE) upgrade; done
 upgrade-deps: iproute2 strace $(UPGRADE_FROM:%=.cache/bin/firemq-%)

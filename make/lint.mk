@@ -43,7 +43,7 @@ vet-platforms: $(GO_WORK)
 		$(WORKSPACE) GOOS=$${platform%/*} GOARCH=$${platform#*/} .cache/bin/vet -scannererr=false work; \
 	done
 
-## Build: Update go.mod and go.sum in every module
+## Start: Update go.mod and go.sum in every module
 tidy:
 	set -e; for module in $(MODULES); do go mod tidy -C $$module; done
 
