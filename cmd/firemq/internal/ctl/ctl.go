@@ -78,6 +78,7 @@ Use --json for machine-readable output.`,
 	root.AddCommand(slices.Concat(x.showVerbs(), x.topologyVerbs(), x.messageVerbs(), x.browseVerbs(), x.transferVerbs(), x.diagnoseVerbs(), x.userVerbs(), x.policyVerbs(), x.shovelVerbs(), x.federationVerbs(), x.brokerVerbs())...)
 	root.AddCommand(slices.Concat(x.bulkVerbs(), x.topicVerbs(), x.superStreamVerbs(), x.kafkaVerbs(), x.mqttVerbs(), x.topicPermissionVerbs(), x.limitVerbs())...)
 	root.AddCommand(x.backupVerb(), x.bucketVerb(), x.acknowledgeLossesVerb(), x.inventoryVerb(), x.trashVerb(), x.usageVerb())
+	groupBySubject(root)
 	return root
 }
 
