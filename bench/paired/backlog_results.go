@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/firemq/firemq/internal/benchstats"
 )
 
 // figure is the index of one of a backlog sample's values.
@@ -109,7 +111,7 @@ func (r backlogResults) table() string {
 	for _, c := range backlogCases {
 		rows = append(rows, r.rows(c, brokers)...)
 	}
-	return markdown(rows)
+	return benchstats.Table(rows)
 }
 
 func (r backlogResults) rows(c backlogCase, brokers []string) (rows [][]string) {

@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/firemq/firemq/internal/benchstats"
 )
 
 // coreSplit divides the cores between a broker and its clients.
@@ -85,9 +87,9 @@ func (s *settings) compareSplits(ctx context.Context, name string, splits []core
 			for round, micros := range values(samples, l.name, b.name, cpu) {
 				busy = append(busy, micros*rates[round]/1e6)
 			}
-			fmt.Fprintf(s.out, coresFormat, l.name, name, len(splits[i].broker), clients, number(median(rates), 3),
-				ratio(samples, l.name, b.name, brokers[0].name, rate), number(median(busy), 2),
-				number(median(values(samples, l.name, b.name, p99)), 3))
+			fmt.Fprintf(s.out, coresFormat, l.name, name, len(splits[i].broker), clients, number(benchstats.Median(rates), 3),
+				ratio(samples, l.name, b.name, brokers[0].name, rate), number(benchstats.Median(busy), 2),
+				number(benchstats.Median(values(samples, l.name, b.name, p99)), 3))
 		}
 	}
 	return nil

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/firemq/firemq/internal/benchstats"
 	"github.com/firemq/firemq/internal/procgroup"
 )
 
@@ -115,7 +116,7 @@ func medianRoundTrip(address string) (float64, error) {
 		}
 		times = append(times, milliseconds(time.Since(began)))
 	}
-	return median(times), err
+	return benchstats.Median(times), err
 }
 
 // runProxy forwards the ports until the process is killed or a listener fails.

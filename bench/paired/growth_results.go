@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/firemq/firemq/internal/benchstats"
 )
 
 // growthSample is the cost of one operation at one size.
@@ -83,5 +85,5 @@ func (r growthResults) table(broker string) string {
 				number(quotient(large.stall, usual.stall), 2), both(usual.floor, large.floor), both(usual.memory, large.memory)})
 		}
 	}
-	return markdown(rows)
+	return benchstats.Table(rows)
 }

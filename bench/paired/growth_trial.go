@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/bench"
+	"github.com/firemq/firemq/internal/benchstats"
 )
 
 const (
@@ -161,7 +162,7 @@ func (t *trial) repeat(measure func() (time.Duration, error)) (float64, error) {
 		}
 		results = append(results, milliseconds(d))
 	}
-	return median(results), nil
+	return benchstats.Median(results), nil
 }
 
 // complete runs a step and waits for the work that it causes. It returns the CPU time of both, and

@@ -5,6 +5,8 @@ package main
 import (
 	"slices"
 	"strings"
+
+	"github.com/firemq/firemq/internal/benchstats"
 )
 
 // latencyTables have FireMQ first, its early delivery second, and then the peers. Their loads are
@@ -76,7 +78,7 @@ func (r results) latencyTable(c comparison) string {
 			return r.medians(l.name, []string{b}, p50) + " / " + r.medians(l.name, []string{b}, p99)
 		}))
 	}
-	return markdown(rows)
+	return benchstats.Table(rows)
 }
 
 // earlyRatios compares early delivery with the first peer, whose deliveries wait for no fsync either.
@@ -103,5 +105,5 @@ func (r results) earlyRatios(c comparison) string {
 		}
 		rows = append(rows, row)
 	}
-	return markdown(rows)
+	return benchstats.Table(rows)
 }

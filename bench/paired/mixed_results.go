@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/bench/plot"
+	"github.com/firemq/firemq/internal/benchstats"
 )
 
 // gauge is the index of one of a mixed sample's values. mixedHeader gives the units.
@@ -144,7 +145,7 @@ func (r mixedResults) table() string {
 		}
 		rows = append(rows, row)
 	}
-	return markdown(rows)
+	return benchstats.Table(rows)
 }
 
 // numberOrNone formats a figure of the mixed load, which is 0 if no step has met its limit.

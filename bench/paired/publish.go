@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/firemq/firemq/internal/benchstats"
 )
 
 const (
@@ -150,7 +152,7 @@ func (s *settings) publishTable(ctx context.Context, table, machine, lavinVersio
 		fresh = append(fresh, samples...)
 	}
 	if len(s.delays) > 0 {
-		machine += fmt.Sprintf("The proxy between cluster nodes added a median of %s ms to a round trip.\n", number(median(s.delays), 3))
+		machine += fmt.Sprintf("The proxy between cluster nodes added a median of %s ms to a round trip.\n", number(benchstats.Median(s.delays), 3))
 	}
 	return errors.Join(
 		writeSamples(file, old.replace(table, fresh)),
@@ -300,5 +302,5 @@ func measureFlush() (float64, error) {
 		}
 		times = append(times, time.Since(began).Seconds()*1e3)
 	}
-	return median(times), err
+	return benchstats.Median(times), err
 }

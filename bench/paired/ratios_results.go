@@ -4,6 +4,8 @@ package main
 
 import (
 	"slices"
+
+	"github.com/firemq/firemq/internal/benchstats"
 )
 
 // ratioResults are samples that have the name of their case in place of that of the load.
@@ -43,7 +45,7 @@ func (r ratioResults) table(builds []string) string {
 			title = ""
 		}
 	}
-	return markdown(rows)
+	return benchstats.Table(rows)
 }
 
 // cells returns the ratio and the medians of one figure.
@@ -53,7 +55,7 @@ func (r ratioResults) cells(c ratioCase, build string, m metric) []string {
 	}
 	a, b := c.pair(build)
 	above, below := values(r, c.name, a, m), values(r, c.name, b, c.divisor(m))
-	medians := number(median(above), 2) + " / " + number(median(below), 2)
+	medians := number(benchstats.Median(above), 2) + " / " + number(benchstats.Median(below), 2)
 	return []string{pairedRatio(above, below).String(), medians}
 }
 

@@ -7,6 +7,8 @@ import (
 	"math"
 	"slices"
 	"strconv"
+
+	"github.com/firemq/firemq/internal/benchstats"
 )
 
 type metric int
@@ -84,14 +86,6 @@ func pairedRatio(above, below []float64) estimate {
 	return geometricMean(above)
 }
 
-func median(values []float64) float64 {
-	if len(values) == 0 {
-		return 0
-	}
-	sorted := slices.Sorted(slices.Values(values))
-	return (sorted[(len(sorted)-1)/2] + sorted[len(sorted)/2]) / 2
-}
-
 // number rounds to significant digits and groups the thousands.
 func number(v float64, digits int) string {
 	if v == 0 {
@@ -116,7 +110,7 @@ var heading = fmt.Sprintf(lineFormat, "load", "broker", "CPU µs/msg", "ratio", 
 
 // summarize returns a broker's line, with its ratios to the reference broker.
 func summarize(samples []sample, load, broker, reference string) string {
-	middle := func(m metric) string { return number(median(values(samples, load, broker, m)), 3) }
+	middle := func(m metric) string { return number(benchstats.Median(values(samples, load, broker, m)), 3) }
 	relative := func(m metric) string {
 		if broker == reference {
 			return ""

@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/firemq/firemq/internal/benchstats"
 )
 
 var brokerTitles = map[string]string{
@@ -93,15 +95,6 @@ func rewriteDocuments(root string) error {
 	return nil
 }
 
-func markdown(rows [][]string) string {
-	var text strings.Builder
-	rule := slices.Repeat([]string{"---"}, len(rows[0]))
-	for _, row := range slices.Insert(rows, 1, rule) {
-		text.WriteString("| " + strings.Join(row, " | ") + " |\n")
-	}
-	return text.String()
-}
-
 // lead returns the CPU time of a peer divided by FireMQ's, or "" if the peer was not measured.
 func (r results) lead(load, peer, own string) string {
 	e := ratio(r, load, peer, own, cpu)
@@ -115,8 +108,8 @@ func (r results) lead(load, peer, own string) string {
 func (r results) medians(load string, brokers []string, m metric) string {
 	var list []string
 	for _, b := range brokers {
-		if v := values(r, load, b, m); len(v) > 0 && (m == kernel || median(v) > 0) {
-			list = append(list, number(median(v), 2))
+		if v := values(r, load, b, m); len(v) > 0 && (m == kernel || benchstats.Median(v) > 0) {
+			list = append(list, number(benchstats.Median(v), 2))
 		}
 	}
 	return strings.Join(list, " / ")
@@ -139,7 +132,7 @@ func (r results) table(name string, latency results) string {
 	for _, c := range comparisons {
 		rows = append(rows, r.rows(c, len(peers), latency)...)
 	}
-	return markdown(rows)
+	return benchstats.Table(rows)
 }
 
 func tableHeader(peers ...string) []string {
@@ -190,7 +183,7 @@ func (r results) headline() string {
 		}
 		rows = append(rows, row)
 	}
-	return markdown(rows)
+	return benchstats.Table(rows)
 }
 
 // volumeHeadline has the README's figures on the simulated volume. Both columns confirm after fsync.
@@ -204,7 +197,7 @@ func volumeHeadline(mixed mixedResults, backlogs backlogResults) string {
 		}
 		return number(backlogs[i].values[messageRate], 2)
 	}
-	return markdown([][]string{
+	return benchstats.Table([][]string{
 		{"Load", "Figure", "FireMQ", "RabbitMQ 4.3"},
 		{"Mixed messages on 200 queues", "Messages per second with a p99 within 100 ms", sustained("firemq-quorum"), sustained("rabbitmq-quorum")},
 		{"The same", "Peak anonymous memory, MiB", peakMemory("firemq-quorum"), peakMemory("rabbitmq-quorum")},
@@ -229,7 +222,7 @@ func (r results) wins(latency results) string {
 			}
 		}
 	}
-	return markdown(rows)
+	return benchstats.Table(rows)
 }
 
 func (r results) winsOf(load, title, own, peer string, figures []metric) (rows [][]string) {
@@ -256,7 +249,7 @@ func (r results) memory() string {
 	for _, b := range []string{"firemq", "rabbitmq", "rabbitmq-quorum", "lavinmq", "mosquitto", "kafka"} {
 		var sizes []float64
 		for _, l := range loads {
-			if size := median(values(r, l.name, b, memory)); size > 0 {
+			if size := benchstats.Median(values(r, l.name, b, memory)); size > 0 {
 				sizes = append(sizes, size)
 			}
 		}
@@ -264,5 +257,5 @@ func (r results) memory() string {
 			rows = append(rows, []string{brokerTitles[b], number(slices.Min(sizes), 2) + " to " + number(slices.Max(sizes), 2)})
 		}
 	}
-	return markdown(rows)
+	return benchstats.Table(rows)
 }

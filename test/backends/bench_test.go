@@ -2,11 +2,11 @@ package backends_test
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/benchstats"
 	"github.com/firemq/firemq/internal/must"
 )
 
@@ -50,8 +50,7 @@ func BenchmarkCachedPublish(b *testing.B) {
 				total[0], total[1] = total[0]+took[0], total[1]+took[1]
 				ratios = append(ratios, took[1]/took[0])
 			}
-			slices.Sort(ratios)
-			b.ReportMetric(ratios[len(ratios)/2], "cached/stored")
+			b.ReportMetric(benchstats.Median(ratios), "cached/stored")
 			b.ReportMetric(total[0]/float64(len(ratios)*batchSize), "stored-ns/msg")
 			b.ReportMetric(total[1]/float64(len(ratios)*batchSize), "cached-ns/msg")
 		})

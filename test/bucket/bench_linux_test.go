@@ -16,6 +16,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/benchstats"
 	"github.com/firemq/firemq/internal/bucket"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/points"
@@ -60,11 +61,12 @@ func BenchmarkBusy(b *testing.B) {
 			// A stall of the disk in the baseline would flatter the bucket, so the better of two counts.
 			without := slices.MinFunc([]figures{first, measurePlain()}, func(a, b figures) int { return cmp.Compare(a.p99, b.p99) })
 			fmt.Printf("\n%s: %d MiB/s in messages of %d bytes, beside a backlog of %d MiB\n", queue, *rate, *size, *backlog)
-			fmt.Printf("%-28s %10s %10s %7s  %s\n", "", "no bucket", "bucket", "ratio", "target")
-			printRatio("confirmed MiB/s", without.rate, with.rate, "at least 0.9")
-			printRatio("confirm p99, ms", without.p99, with.p99, "at most 2")
-			printRatio("broker CPU, percent", without.cpu, with.cpu, "")
-			printRatio("broker peak RSS, MiB", without.rss, with.rss, "")
+			printRatios("No bucket", "Bucket", []ratio{
+				{"confirmed MiB/s", without.rate, with.rate, "at least 0.9"},
+				{"confirm p99, ms", without.p99, with.p99, "at most 2"},
+				{"broker CPU, percent", without.cpu, with.cpu, ""},
+				{"broker peak RSS, MiB", without.rss, with.rss, ""},
+			})
 			printTraffic(before, report().Stats, with.took)
 			history := must.Get(points.List(b.Context(), open(b, store)))(b)
 			fmt.Printf("worst unrestorable window: %.1fs (target: at most %v)\n",
@@ -154,9 +156,8 @@ func measure(b *testing.B, broker *brokertest.Broker, queue string, finish func(
 	latencies := send(b, broker, queue, int(*duration/gap), gap)
 	f.took = time.Since(begin)
 	finish()
-	slices.Sort(latencies)
 	f.rate = float64(len(latencies)**size) / mib / f.took.Seconds()
-	f.p99 = latencies[len(latencies)*99/100].Seconds() * 1000
+	f.p99 = benchstats.Milliseconds(benchstats.P99(latencies))
 	f.cpu = 100 * (brokertest.Usage(b, broker.Pid()).CPU - cpuBefore).Seconds() / f.took.Seconds()
 	f.rss = float64(broker.PeakResident(b)) / mib
 	broker.Kill()
@@ -203,8 +204,22 @@ func measureRestore(b *testing.B, store bucket.Config, history *points.History) 
 		total, restored, restored/disk, disk)
 }
 
-func printRatio(name string, without, with float64, target string) {
-	fmt.Printf("%-28s %10.1f %10.1f %7.2f  %s\n", name, without, with, with/without, target)
+// ratio compares one figure of two runs.
+type ratio struct {
+	name          string
+	without, with float64
+	target        string
+}
+
+func printRatios(without, with string, ratios []ratio) {
+	rows := [][]string{{"Figure", without, with, "Ratio", "Target"}}
+	for _, r := range ratios {
+		rows = append(rows, []string{
+			r.name, fmt.Sprintf("%.1f", r.without), fmt.Sprintf("%.1f", r.with),
+			fmt.Sprintf("%.2f", r.with/r.without), r.target,
+		})
+	}
+	fmt.Printf("\n%s\n", benchstats.Table(rows))
 }
 
 func printTraffic(before, after bucket.Stats, period time.Duration) {

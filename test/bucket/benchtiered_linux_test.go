@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"syscall"
 	"testing"
@@ -18,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sys/unix"
 
+	"github.com/firemq/firemq/internal/benchstats"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/offload"
 	"github.com/firemq/firemq/internal/vfs"
@@ -52,7 +52,7 @@ func BenchmarkTieredReplay(b *testing.B) {
 		syncPoint(b, r.broker)
 		return len(r.segments("2-*")) == 1
 	})
-	fmt.Printf("\n%d MiB in records of %d bytes\n%-28s %10s %10s %7s  %s\n", *historyMiB, *size, "", "local", "offloaded", "ratio", "target")
+	fmt.Printf("\n%d MiB in records of %d bytes\n", *historyMiB, *size)
 	before := report().Stats
 	r.compare("Kafka", r.rateOf(func(stream string) { r.fetch(b.Context(), stream, 0) }), "MiB/s", "broker CPU ms/GiB")
 	r.compare("AMQP", r.rateOf(func(stream string) { r.consume(stream, "first", r.records) }), "MiB/s", "broker CPU ms/GiB")
@@ -117,7 +117,8 @@ func (r *replayBench) fill(stream string, arguments amqp.Table) {
 
 // compare restarts the broker and empties the page cache before each measurement.
 func (r *replayBench) compare(name string, measure func(stream string) []float64, units ...string) {
-	results := map[string][][]float64{}
+	local, offloaded := make([][]float64, len(units)), make([][]float64, len(units))
+	results := map[string][][]float64{"local": local, "offloaded": offloaded}
 	for range replayRounds {
 		for _, stream := range []string{"local", "offloaded"} {
 			r.broker.Stop(r)
@@ -128,16 +129,16 @@ func (r *replayBench) compare(name string, measure func(stream string) []float64
 				f := must.Get(os.Open(path))(r)
 				must.Succeed(r, cmp.Or(unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED), f.Close()))
 			}
-			results[stream] = append(results[stream], measure(stream))
+			for i, value := range measure(stream)[:len(units)] {
+				results[stream][i] = append(results[stream][i], value)
+			}
 		}
 	}
+	var medians []ratio
 	for i, unit := range units {
-		median := func(rounds [][]float64) float64 {
-			slices.SortFunc(rounds, func(a, b []float64) int { return cmp.Compare(a[i], b[i]) })
-			return rounds[len(rounds)/2][i]
-		}
-		printRatio(name+": "+unit, median(results["local"]), median(results["offloaded"]), "")
+		medians = append(medians, ratio{name + ": " + unit, benchstats.Median(local[i]), benchstats.Median(offloaded[i]), ""})
 	}
+	printRatios("Local", "Offloaded", medians)
 }
 
 func (r *replayBench) rateOf(replay func(stream string)) func(string) []float64 {
@@ -220,8 +221,7 @@ func (r *replayBench) hotTraffic(hotRate, replayRate int) func(string) []float64
 		total := 4 * cmp.Or(hotRate, 150)
 		begin := time.Now()
 		latencies := send(r.B, r.broker, "consumed", total*mib / *size, gapAt(hotRate))
-		slices.Sort(latencies)
-		return []float64{float64(total) / time.Since(begin).Seconds(), latencies[len(latencies)*99/100].Seconds() * 1000}
+		return []float64{float64(total) / time.Since(begin).Seconds(), benchstats.Milliseconds(benchstats.P99(latencies))}
 	}
 }
 
@@ -268,9 +268,10 @@ func BenchmarkTieredStart(b *testing.B) {
 		b.Fatal("the stream lacks the segments")
 	}
 	with := restart()
-	fmt.Printf("\n%-28s %10d %10d %7s  %s\n", "offloaded segments", 0, len(files), "ratio", "target")
-	printRatio("start, ms", without[0], with[0], "at most 2000 more")
-	printRatio("RSS after the start, MiB", without[1], with[1], "at most 100 more")
-	printRatio("peak of the start, MiB", without[2], with[2], "at most 100 more")
-	printRatio("peak of a listing, MiB", without[3], with[3], "")
+	printRatios("No offloaded segments", fmt.Sprint(len(files), " segments"), []ratio{
+		{"start, ms", without[0], with[0], "at most 2000 more"},
+		{"RSS after the start, MiB", without[1], with[1], "at most 100 more"},
+		{"peak of the start, MiB", without[2], with[2], "at most 100 more"},
+		{"peak of a listing, MiB", without[3], with[3], ""},
+	})
 }

@@ -17,6 +17,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/benchstats"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/tier"
 )
@@ -190,9 +191,8 @@ func BenchmarkHandover(b *testing.B) {
 				nodes[0].start()
 			}
 		}
-		slices.Sort(gaps)
-		b.ReportMetric(gaps[len(gaps)/2].Seconds(), kind+"-median-s")
-		b.ReportMetric(gaps[len(gaps)-1].Seconds(), kind+"-max-s")
+		b.ReportMetric(benchstats.Median(gaps).Seconds(), kind+"-median-s")
+		b.ReportMetric(slices.Max(gaps).Seconds(), kind+"-max-s")
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/firemq/firemq/internal/benchstats"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
@@ -60,10 +61,9 @@ func compareLoads(b *testing.B, subject, baseline []string, messages int, target
 		}
 	}
 	for i, phase := range loadPhases {
-		slices.Sort(rates[i])
-		slices.Sort(ratios[i])
-		median := ratios[i][pairs/2]
-		b.Logf("%s: %.0f messages/s, ratio %.2f (%.2f to %.2f)", phase, rates[i][pairs/2], median, ratios[i][0], ratios[i][pairs-1])
+		median := benchstats.Median(ratios[i])
+		b.Logf("%s: %.0f messages/s, ratio %.2f (%.2f to %.2f)", phase,
+			benchstats.Median(rates[i]), median, slices.Min(ratios[i]), slices.Max(ratios[i]))
 		if median < target {
 			b.Errorf("%s misses the target ratio of %.2f", phase, target)
 		}

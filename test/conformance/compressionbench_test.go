@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/firemq/firemq/internal/benchstats"
 	"github.com/firemq/firemq/internal/must"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
@@ -148,10 +149,9 @@ func BenchmarkCompression(b *testing.B) {
 			}
 			var ratios []float64
 			for i, s := range samples {
-				slices.Sort(s[0])
-				slices.Sort(s[1])
-				ratios = append(ratios, s[1][pairs/2]/s[0][pairs/2])
-				b.Logf("%s: %.1f without and %.1f with zstd, ratio %.2f", compressionFigures[i], s[0][pairs/2], s[1][pairs/2], ratios[i])
+				without, with := benchstats.Median(s[0]), benchstats.Median(s[1])
+				ratios = append(ratios, with/without)
+				b.Logf("%s: %.1f without and %.1f with zstd, ratio %.2f", compressionFigures[i], without, with, ratios[i])
 			}
 			if l.maxBytes > 0 && ratios[0] > l.maxBytes || ratios[1] < l.minRate {
 				b.Errorf("the targets are ratios of at most %.2f for bytes and at least %.1f for the rate", l.maxBytes, l.minRate)

@@ -5,12 +5,12 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/firemq/firemq/internal/benchstats"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
@@ -96,8 +96,7 @@ func probe(b *testing.B, c *kgo.Client, done func() bool) float64 {
 		must.Succeed(b, c.ProduceSync(context.Background(), kgo.KeyStringRecord("probe", "value")).FirstErr())
 		latencies = append(latencies, time.Since(sent))
 	}
-	slices.Sort(latencies)
-	return latencies[len(latencies)*99/100].Seconds() * 1000
+	return benchstats.Milliseconds(benchstats.P99(latencies))
 }
 
 func residentMiB(b *testing.B, pid int) float64 {

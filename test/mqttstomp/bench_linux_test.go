@@ -2,11 +2,11 @@ package mqttstomp
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/benchstats"
 	"github.com/firemq/firemq/internal/procstat"
 	"github.com/firemq/firemq/mgmt/api"
 )
@@ -87,14 +87,11 @@ func BenchmarkListRetained(t *testing.B) {
 		}
 		<-done
 	}
-	quantile := func(all []time.Duration, q float64) float64 {
-		slices.Sort(all)
-		return all[int(q*float64(len(all)-1))].Seconds()
-	}
-	t.ReportMetric(1000*quantile(pages, 0.5), "ms/page")
+	alone, beside := benchstats.P99(latencies[0]), benchstats.P99(latencies[1])
+	t.ReportMetric(benchstats.Milliseconds(benchstats.Median(pages)), "ms/page")
 	t.ReportMetric((peak-before)/1024, "MiB-growth")
 	t.ReportMetric(float64(len(latencies[1]))/float64(len(latencies[0])), "publish-rate-ratio")
-	t.ReportMetric(quantile(latencies[1], 0.99)/quantile(latencies[0], 0.99), "publish-p99-ratio")
-	t.ReportMetric(1000*quantile(latencies[1], 0.99), "ms-publish-p99")
+	t.ReportMetric(beside.Seconds()/alone.Seconds(), "publish-p99-ratio")
+	t.ReportMetric(benchstats.Milliseconds(beside), "ms-publish-p99")
 	t.ReportMetric(0, "ns/op")
 }

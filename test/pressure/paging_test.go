@@ -5,7 +5,6 @@ package pressure
 import (
 	"encoding/binary"
 	"fmt"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/benchstats"
 	"github.com/firemq/firemq/internal/must"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
@@ -93,10 +93,9 @@ func pageBacklog(t testing.TB, limit, total, size, queues int, unacked bool) map
 		}
 	}
 	stayedWithin(t, int64(limit), peak)
-	slices.Sort(trips)
 	return map[string]float64{
 		"in-MiB/s": float64(total>>20) / filled.Sub(start).Seconds(), "out-MiB/s": float64(total>>20) / time.Since(filled).Seconds(),
-		"peak/limit": float64(peak()) / float64(limit), "other-queue-median-ms": trips[len(trips)/2].Seconds() * 1000,
+		"peak/limit": float64(peak()) / float64(limit), "other-queue-median-ms": benchstats.Milliseconds(benchstats.Median(trips)),
 	}
 }
 

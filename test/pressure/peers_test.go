@@ -14,7 +14,6 @@ import (
 	"net"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -27,6 +26,7 @@ import (
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/fmq1"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/benchstats"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/rawamqp"
 	"github.com/firemq/firemq/internal/tier"
@@ -581,15 +581,9 @@ func smallPublisherBesideAFlood(t testing.TB) (median time.Duration) {
 	})
 	cancel()
 	t.Logf("small publisher: median %s, 99 of 100 below %s; the flood brought %d MiB, flow was shown: %t",
-		quantile(times, 0.5), quantile(times, 0.99), flooded.Load()*60_000>>20, flow)
+		benchstats.Median(times), benchstats.P99(times), flooded.Load()*60_000>>20, flow)
 	if flooded.Load() == 0 {
 		t.Error("there was no flood")
 	}
-	return quantile(times, 0.5)
-}
-
-// quantile gives the value below which that share of a list is.
-func quantile(list []time.Duration, share float64) time.Duration {
-	sorted := slices.Sorted(slices.Values(list))
-	return sorted[int(float64(len(sorted)-1)*share)].Round(10 * time.Microsecond)
+	return benchstats.Median(times)
 }

@@ -2,12 +2,12 @@ package quota
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/benchstats"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/quota"
 	"github.com/firemq/firemq/test/internal/brokertest"
@@ -72,8 +72,8 @@ func BenchmarkNeighbour(b *testing.B) {
 				beside = append(beside, latencies(b, invoice)...)
 				r.API.Call(b, "DELETE", "/api/vhosts/%2F", nil)
 			}
-			b.ReportMetric(p99(alone), "alone-ms")
-			b.ReportMetric(p99(beside)/p99(alone), "p99-ratio")
+			b.ReportMetric(benchstats.Milliseconds(benchstats.P99(alone)), "alone-ms")
+			b.ReportMetric(benchstats.P99(beside).Seconds()/benchstats.P99(alone).Seconds(), "p99-ratio")
 		})
 	}
 }
@@ -88,11 +88,6 @@ func latencies(b *testing.B, publish publisher) (list []time.Duration) {
 		list = append(list, time.Since(begun))
 	}
 	return list
-}
-
-func p99(list []time.Duration) (ms float64) {
-	slices.Sort(list)
-	return list[len(list)*99/100].Seconds() * 1000
 }
 
 // BenchmarkIdleVHosts compares the CPU time of two idle brokers with 10,000 vhosts, with and without limits.

@@ -6,11 +6,11 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
-	"slices"
 	"strconv"
 	"testing"
 	"time"
 
+	"github.com/firemq/firemq/internal/benchstats"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -53,8 +53,7 @@ func pairWithPrevious(b *testing.B, measure func(o brokertest.Options, hasTrash 
 func reportMedians(b *testing.B, samples map[string][]float64) {
 	b.ReportMetric(0, "ns/op")
 	for name, values := range samples {
-		slices.Sort(values)
-		b.ReportMetric(values[len(values)/2], name)
+		b.ReportMetric(benchstats.Median(values), name)
 	}
 }
 

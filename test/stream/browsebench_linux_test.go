@@ -7,12 +7,12 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
-	"slices"
 	"testing"
 	"time"
 
 	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
+	"github.com/firemq/firemq/internal/benchstats"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/procstat"
 )
@@ -58,11 +58,10 @@ func BenchmarkBrowse(b *testing.B) {
 		publish(perRound, &alone.elapsed, &alone.peakMiB)
 	}
 
-	slices.Sort(r.latencies)
 	pages := len(r.latencies)
 	b.ReportMetric(float64(pages), "pages")
-	b.ReportMetric(r.latencies[pages/2].Seconds()*1000, "page-p50-ms")
-	b.ReportMetric(r.latencies[pages*99/100].Seconds()*1000, "page-p99-ms")
+	b.ReportMetric(benchstats.Milliseconds(benchstats.Median(r.latencies)), "page-p50-ms")
+	b.ReportMetric(benchstats.Milliseconds(benchstats.P99(r.latencies)), "page-p99-ms")
 	b.ReportMetric(fill.peakMiB, "fill-peak-MiB")
 	b.ReportMetric(browsed.peakMiB-fill.peakMiB, "growth-MiB")
 	b.ReportMetric(rounds*perRound/alone.elapsed.Seconds(), "publish-alone-msg/s")

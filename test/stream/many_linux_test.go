@@ -2,12 +2,12 @@ package stream
 
 import (
 	"fmt"
-	"slices"
 	"testing"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	client "github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
+	"github.com/firemq/firemq/internal/benchstats"
 	"github.com/firemq/firemq/internal/must"
 )
 
@@ -67,8 +67,7 @@ func BenchmarkManyStreams(b *testing.B) {
 		}
 	}
 	for _, l := range loads {
-		slices.Sort(l.costs)
-		b.ReportMetric(l.costs[1], l.unit)
+		b.ReportMetric(benchstats.Median(l.costs), l.unit)
 	}
-	b.ReportMetric(loads[1].costs[1]/loads[0].costs[1], "many/one")
+	b.ReportMetric(benchstats.Median(loads[1].costs)/benchstats.Median(loads[0].costs), "many/one")
 }

@@ -5,13 +5,13 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strconv"
 	"testing"
 	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	"github.com/firemq/firemq/internal/benchstats"
 	"github.com/firemq/firemq/internal/must"
 	fire "github.com/firemq/firemq/sdk/go"
 	"github.com/firemq/firemq/test/internal/brokertest"
@@ -22,11 +22,6 @@ const manyKeys = 10_000
 var payload = make([]byte, 256)
 
 func keysInTurn(i int) (string, []byte) { return strconv.Itoa(i % manyKeys), payload }
-
-func p99(list []time.Duration) (ms float64) {
-	slices.Sort(list)
-	return list[len(list)*99/100].Seconds() * 1000
-}
 
 // BenchmarkBlockedKey reports the p99 from publish to delivery beside 5 million messages of a blocked
 // key, over that beside one. The two brokers alternate.
@@ -44,8 +39,9 @@ func BenchmarkBlockedKey(b *testing.B) {
 					latencies[i] = append(latencies[i], otherKeyLatencies(b, broker)...)
 				}
 			}
-			b.ReportMetric(p99(latencies[0]), "alone-ms")
-			b.ReportMetric(p99(latencies[1])/p99(latencies[0]), "p99-ratio")
+			alone, beside := benchstats.P99(latencies[0]), benchstats.P99(latencies[1])
+			b.ReportMetric(benchstats.Milliseconds(alone), "alone-ms")
+			b.ReportMetric(beside.Seconds()/alone.Seconds(), "p99-ratio")
 			b.ReportMetric(float64(brokers[1].PeakResident(b)>>20), "peak-MiB")
 		})
 		for _, broker := range brokers {
@@ -177,8 +173,8 @@ func BenchmarkSlowKeys(b *testing.B) {
 		}
 	}
 	for i, name := range []string{"firemq", "rabbitmq"} {
-		b.ReportMetric(p99(all[i]), name+"-p99-ms")
-		b.ReportMetric(all[i][len(all[i])/2].Seconds()*1000, name+"-p50-ms")
+		b.ReportMetric(benchstats.Milliseconds(benchstats.P99(all[i])), name+"-p99-ms")
+		b.ReportMetric(benchstats.Milliseconds(benchstats.Median(all[i])), name+"-p50-ms")
 	}
 }
 
