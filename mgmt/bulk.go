@@ -189,6 +189,7 @@ func (r *request) restoreQueues(in *ops.TrashRestore, f broker.TrashFilter) erro
 		return err
 	}
 	r.auditDetails = []any{"messages", total.Done}
+	r.explain(total.Reason)
 	return r.ok(total)
 }
 

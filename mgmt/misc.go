@@ -34,7 +34,7 @@ func postLogin(r *request, _ input[ops.Credentials]) error {
 		return f
 	}
 	if !u.MayManage() {
-		return notAuthorised("Not management user")
+		return notAuthorised(notManagementUser)
 	}
 	r.Response.Header.Set("Set-Cookie", "auth="+base64.StdEncoding.EncodeToString([]byte(name+":"+password))+"; HttpOnly; SameSite=Strict; Path=/")
 	return r.ok("ok")

@@ -93,5 +93,8 @@ func (r *request) showPreview() error {
 			DeadLettered: e.DeadLettered, Description: e.String(),
 		}
 	}
+	if p.Transfer != nil {
+		r.explain(p.Transfer.Reason)
+	}
 	return r.ok(p)
 }

@@ -90,6 +90,8 @@ func badRequestf(format string, args ...any) *failure {
 	return badRequest(fmt.Sprintf(format, args...))
 }
 
+const notManagementUser = "Not management user"
+
 func notAuthorised(reason string) *failure {
 	return failed(ops.AccessDenied, 401, "not_authorised", reason).because(reason)
 }
@@ -138,6 +140,9 @@ func (r *request) write(f *failure) {
 	}
 	if f.reason == nil {
 		return
+	}
+	if text, ok := f.reason.(string); ok {
+		r.explain(text)
 	}
 	r.SetContentType("application/json")
 	r.SetBody(jsonview.Encode(nil, api.Error{Error: f.error, Reason: f.reason}, nil))

@@ -375,10 +375,10 @@ func (r *request) identify() error {
 func (r *request) authorise(need ops.Access) error {
 	u := r.user
 	if u.HasTag(auth.KafkaOnlyTag) {
-		return notAuthorised("Not management user").because("the tag kafka-only allows only the Kafka protocol")
+		return notAuthorised(notManagementUser).because("the tag kafka-only allows only the Kafka protocol")
 	}
 	if !u.MayManage() {
-		return notAuthorised("Not management user")
+		return notAuthorised(notManagementUser)
 	}
 	admin := u.HasTag(tagAdministrator)
 	if need == ops.VHostPolicymaker && !admin && !u.HasTag(tagPolicymaker) {

@@ -138,7 +138,9 @@ func (r *request) transferred(done *broker.TrashRestored, e *broker.Error, ifMis
 	if done.Dropped > 0 {
 		r.auditDetails = append(r.auditDetails, "dropped", done.Dropped)
 	}
-	return r.ok(transferredOf(done, cmp.Or(e, done.Reason)))
+	result := transferredOf(done, cmp.Or(e, done.Reason))
+	r.explain(result.Reason)
+	return r.ok(result)
 }
 
 func transferredOf(done *broker.TrashRestored, reason *broker.Error) *api.Transferred {

@@ -21,5 +21,7 @@ type Fix struct {
 	Command      []string `json:"command,omitempty" doc:"The arguments of firemq, without quoting"`
 	Placeholders int      `json:"placeholders,omitempty" doc:"The number of arguments at the end that the operator must replace"`
 	Text         string   `json:"text,omitempty" doc:"The command as the action has it, quoted for a POSIX shell"`
+	Phrase       string   `json:"phrase,omitempty" doc:"The part of the action that a link to an equivalent page can replace"`
+	LeadIn       string   `json:"lead_in,omitempty" doc:"The word that precedes such a link, such as Open"`
 	Page         string   `json:"page,omitempty" doc:"A page of the UI, such as policies"`
 }

@@ -90,9 +90,19 @@ let renew = async () => {};
 // watchExpiry sets the function that calls wait for when the session's token is about to expire.
 export const watchExpiry = (f) => (renew = f);
 
-// readable removes the HTML entities and Erlang binaries of RabbitMQ's validation errors.
-const readable = (reason) => (reason?.includes?.("Validation failed")
-  ? reason.replaceAll("&lt;", "<").replaceAll("&gt;", ">").replaceAll("&amp;", "&").replace(/<<(".*?")>>/g, "$1") : reason);
+/**
+ * An Explanation identifies the reason of an error or of a transfer's result. Without a text, the
+ * reason itself is fit for display.
+ * @typedef {{ cause: string, text?: string }} Explanation
+ */
+
+/** @param {Headers} headers @returns {Explanation | undefined} */
+function explanationOf(headers) {
+  const cause = headers.get("FireMQ-Cause");
+  if (cause === null) return undefined;
+  const plain = headers.get("FireMQ-Plain-Reason");
+  return { cause, text: plain === null ? undefined : decodeURIComponent(plain) };
+}
 
 // path makes "/queues/%2F/orders" of its parts. The default exchange has a name there.
 export const path = (...parts) => parts.map((p) => `/${encodeURIComponent(p)}`).join("");
@@ -138,11 +148,14 @@ export async function send(method, url, { body, headers, signal, raw, cookies, u
   } catch {
     value = { reason: text.slice(0, 500) };
   }
+  const explanation = explanationOf(answer.headers);
+  if (answer.ok && explanation) (value.transfer ?? value).explanation = explanation;
   if (answer.ok) return value;
-  const e = new ApiError(answer.status, value?.error, readable(value?.reason));
+  const e = new ApiError(answer.status, value?.error, explanation?.text ?? value?.reason);
+  e.explanation = explanation;
   e.value = value;
   e.headers = answer.headers;
-  if (answer.status === 401 && (value?.error === "not_authorized" || value?.reason === "Not management user")) onLogout(e);
+  if (answer.status === 401 && (value?.error === "not_authorized" || explanation?.cause === "no_management_access")) onLogout(e);
   throw e;
 }
 

@@ -35,7 +35,7 @@ let frame = null; // its parts: main, banner, nav, select
 let methods = {}; // of logging in, from /api/auth
 let timer, calls = new AbortController();
 
-const explain = (e) => (e.message === "Not management user" ? "This user has none of the tags administrator, monitoring, policymaker and management, or has the tag kafka-only." : e.message);
+const explain = (e) => (e.explanation?.cause === "no_management_access" ? "This user has none of the tags administrator, monitoring, policymaker and management, or has the tag kafka-only." : e.message);
 
 async function tryLogin(name, secret, invalid) {
   login(name, secret);

@@ -53,11 +53,11 @@ function destination({ exchange, routing_key: key, headers, keep_routing: direct
     : target;
 }
 
-/** Adds the fix to the errors that are worded as in RabbitMQ. @param {Error} e */
+/** Adds the fix to the errors that are worded as in RabbitMQ. @param {any} e */
 function explain(e) {
-  if (e.message.startsWith('["not_base64"'))
+  if (e.value?.reason?.[0] === "not_base64")
     e.message = "The payload is not valid base64. Correct it and publish again.";
-  if (e.message.includes("user_id property"))
+  if (e.explanation?.cause === "user_id_mismatch")
     e.message += ". Remove user_id from the properties, or set it to your user.";
   throw e;
 }

@@ -20,10 +20,6 @@ function objectPage(f, user) {
   return user.policies && link("admin", f.kind === "shovel" ? "shovels" : "policies");
 }
 
-// The word before a command, and the word that suits a link in its place. After other words, such as
-// in a series of steps, the command stays.
-const LEAD_INS = { Run: "Open", with: "on", use: "use" };
-
 // commandPage returns the label and address of the page that is equivalent to a command, if any.
 function commandPage(command, page, user) {
   const messages = ["the Messages tab", `${page}?tab=messages`], connections = ["the Connections page", link("connections")];
@@ -45,14 +41,10 @@ function advice({ action, fixes = [] }, page, user) {
   let rest = action;
   for (const fix of fixes) {
     const target = fix.command && commandPage(fix.command, page, user);
-    if (!target) continue;
-    for (const [word, replacement] of Object.entries(LEAD_INS)) {
-      const phrase = `${word} "${fix.text}"`;
-      const at = rest.indexOf(phrase);
-      if (at < 0) continue;
-      parts.push(rest.slice(0, at), `${replacement} `, anchor(target));
-      rest = rest.slice(at + phrase.length);
-    }
+    const at = target && fix.phrase ? rest.indexOf(fix.phrase) : -1;
+    if (at < 0) continue;
+    parts.push(rest.slice(0, at), `${fix.lead_in} `, anchor(target));
+    rest = rest.slice(at + fix.phrase.length);
   }
   const pages = {
     exchanges: ["Manage exchanges", link("exchanges")],

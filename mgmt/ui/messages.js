@@ -7,6 +7,7 @@ import { ask, form, without } from "./form.js";
 import { pagedList } from "./list.js";
 import { SHOWN, messageRow, messageTable } from "./messagetable.js";
 import { previewDialog } from "./preview.js";
+import { reasonOf } from "./undo.js";
 
 // publisher is a form that publishes to an exchange; key: the routing key, unless the user gives it.
 export function publisher(vhost, exchange, key) {
@@ -78,6 +79,8 @@ function describeFilter(f) {
 
 /** @typedef {{ done: number, failed: number, dropped: number, more: boolean, reason?: string }} Transferred */
 
+const whyLeft = (result) => reasonOf(result, "select Allow drops");
+
 // treat asks how, and then treats messages in steps until it is through or the user leaves. picked are sequence numbers;
 // without any, all that fit the filter are meant. then is called when something was done.
 function treat(vhost, queue, name, { picked = [], selection, filter, state = "ready", limit = 1000, rate }, then) {
@@ -90,7 +93,7 @@ function treat(vhost, queue, name, { picked = [], selection, filter, state = "re
   const gone = (t) => (t.more ? 0 : Math.max(0, picked.length - t.done - t.failed));
   /** @param {Transferred} t */
   const caveats = (t) => [
-    t.reason?.replace(/add --allow-drops \(.*\)$/, "select Allow drops."),
+    t.reason,
     gone(t) > 0 && `${plural(gone(t), "is", "are")} no longer in the queue.`,
     picked.length === 0 && t.more && "More messages may match.",
   ];
@@ -108,7 +111,7 @@ function treat(vhost, queue, name, { picked = [], selection, filter, state = "re
         const batch = { ...pinned, cursor: total.cursor, limit: Math.min(STEP, rate, shown.done - total.done) };
         const next = await call("POST", where, { body: batch, query, undos });
         for (const counter of ["done", "failed", "dropped"]) total[counter] += next[counter];
-        Object.assign(total, { more: next.more, cursor: next.cursor, reason: total.reason ?? next.reason });
+        Object.assign(total, { more: next.more, cursor: next.cursor, reason: total.reason ?? whyLeft(next) });
         report();
         const wait = began + (1000 * next.done) / rate - performance.now();
         if (wait > 0 && unfinished()) await pause(wait, stop.signal);
@@ -120,7 +123,7 @@ function treat(vhost, queue, name, { picked = [], selection, filter, state = "re
     if (total.done > 0) then();
     // The action stops at the previewed count, so only the preview has seen the messages after it.
     if (total.more && total.done === shown.done) {
-      Object.assign(total, { more: shown.more, failed: Math.max(total.failed, shown.failed), reason: total.reason ?? shown.reason });
+      Object.assign(total, { more: shown.more, failed: Math.max(total.failed, shown.failed), reason: total.reason ?? whyLeft(shown) });
     }
     const { done, failed, dropped, reason } = total;
     const told = [
@@ -141,7 +144,7 @@ function treat(vhost, queue, name, { picked = [], selection, filter, state = "re
     ].filter(Boolean),
     request: (v) => ({ method: "POST", where: `${messagesPath(vhost, queue, state)}/${name}`, body: { limit: picked.length, state: apiState(state), ...which, ...v, rate: undefined } }),
     details: ({ transfer: t }, { rate }) => [
-      `${plural(t.done, "message")} will be ${deed.done}.`, t.failed > 0 && `${num(t.failed)} cannot be ${deed.done}:`, ...caveats(t),
+      `${plural(t.done, "message")} will be ${deed.done}.`, t.failed > 0 && `${num(t.failed)} cannot be ${deed.done}:`, ...caveats({ ...t, reason: whyLeft(t) }),
       t.done > rate && `That takes about ${duration((1000 * t.done) / rate)}. Keep this dialog open.`,
     ].filter(Boolean),
     perform, done: (told) => told,

@@ -70,17 +70,26 @@ export async function restore(steps, progress) {
   return result;
 }
 
-/** The UI never restores at the cost of other messages. @param {string} reason */
-const withoutDropsHint = (reason) =>
-  reason.replace(/add --allow-drops \(.*\)$/, "restore to another queue.");
+/**
+ * Returns the reason why a transfer has left messages behind.
+ * @param {{ reason?: string, explanation?: import("./api.js").Explanation }} result
+ * @param {string} alternative What the user can do if the destination would drop messages.
+ */
+export function reasonOf({ reason, explanation }, alternative) {
+  const text = explanation?.text ?? reason;
+  return explanation?.cause === "would_drop" ? `${text} Alternatively, ${alternative}.` : text;
+}
 
 /**
  * Returns sentences about the messages that a restore has left in the trash, or has not found there.
  * @param {{ reason?: string, missing?: { reason: string } }} result @param {string} prefix It precedes the reason of a failure.
  */
-export function describeShortfall({ reason, missing }, prefix) {
+export function describeShortfall(result, prefix) {
+  const { reason, missing } = result;
   const sentences = [];
-  if (reason && reason !== missing?.reason) sentences.push(prefix + withoutDropsHint(reason));
+  // The UI never restores at the cost of other messages, so it does not offer drops.
+  if (reason && reason !== missing?.reason)
+    sentences.push(prefix + reasonOf(result, "restore to another queue"));
   if (missing) sentences.push(`The restore is incomplete: ${missing.reason}.`);
   return sentences;
 }

@@ -113,3 +113,18 @@ test("a copy can keep the original exchange and routing key", async (t) => {
   assert.deepEqual(messages.map((m) => [m.exchange, m.routing_key, m.payload]), [["amq.topic", "order.created", "old"], ["amq.topic", "order.created", "new"]]);
   assert.equal((await queue("billing")).messages, 1);
 });
+
+test("the editor names the fix for an invalid payload and for another user's ID", async (t) => {
+  await api("PUT", "/queues/%2F/binary", { durable: true });
+  await api("POST", "/exchanges/%2F/amq.default/publish", { routing_key: "binary", properties: {}, payload: "/w==", payload_encoding: "base64" });
+  const page = await open(t, { hash: "#/queues/%2F/binary?tab=messages", expected: [400] });
+  await button(page, "Edit a copy…").click();
+  const dialog = page.getByRole("dialog");
+  await dialog.getByLabel("Payload (base64)").fill("a!!");
+  await button(page, "Publish copy").click();
+  await dialog.getByText("The payload is not valid base64.").waitFor();
+  await dialog.getByLabel("Payload (base64)").fill("/w==");
+  await dialog.getByLabel("Properties").fill('{"user_id": "bob"}');
+  await button(page, "Publish copy").click();
+  await dialog.getByText("Remove user_id from the properties").waitFor();
+});

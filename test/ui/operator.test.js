@@ -229,8 +229,11 @@ test("a finding's commands become links, whatever their arguments", async (t) =>
     severity: "warning", code: "consumer-stuck", kind: "queue", vhost: "/", name: "orders", summary: "A consumer is stuck.", cause: "",
     action: `List them with "firemq ctl unacked orders". Close it with "firemq ctl close-connection 'a -> "b"'".`,
     fixes: [
-      { command: ["ctl", "unacked", "orders"], text: "firemq ctl unacked orders" },
-      { command: ["ctl", "close-connection", 'a -> "b"'], text: `firemq ctl close-connection 'a -> "b"'` },
+      { command: ["ctl", "unacked", "orders"], text: "firemq ctl unacked orders", phrase: 'with "firemq ctl unacked orders"', lead_in: "on" },
+      {
+        command: ["ctl", "close-connection", 'a -> "b"'], text: `firemq ctl close-connection 'a -> "b"'`,
+        phrase: `with "firemq ctl close-connection 'a -> "b"'"`, lead_in: "on",
+      },
       { page: "policies" },
       { page: "of-a-later-release" },
     ],

@@ -126,7 +126,7 @@ test("a move stops at a full destination unless drops are allowed", async (t) =>
   const dialog = await openDialog(page, "Move…");
   await dialog.getByLabel("Destination queue").fill("small");
   await page.keyboard.press("Enter");
-  await previewed(dialog, /2 messages will be moved.*3 cannot be moved/);
+  await previewed(dialog, /2 messages will be moved.*3 cannot be moved.*length limit\. Alternatively, select Allow drops\./);
   await checkPage(page, "preview-move");
   await button(dialog, "Move").click();
   await dialog.getByText("2 moved. 3 failed and remain in the queue.").waitFor();

@@ -92,7 +92,29 @@ func (d draft) render() ops.Finding {
 		}
 	}
 	f.Action = fmt.Sprintf(d.Action, operands...)
+	markPhrases(f.Action, f.Fixes)
 	return f
+}
+
+// leadIns has the words before a command, and the words that suit a link in its place. After other
+// words, such as in a series of steps, the command must stay.
+var leadIns = map[string]string{"Run": "Open", "with": "on", "use": "use"}
+
+// markPhrases tells the UI which parts of an action it can replace with links.
+func markPhrases(action string, fixes []ops.Fix) {
+	for i, fix := range fixes {
+		quoted := ` "` + fix.Text + `"`
+		before, after, found := strings.Cut(action, quoted)
+		if !found {
+			continue
+		}
+		action = after
+		word := before[strings.LastIndex(before, " ")+1:]
+		if leadIn, ok := leadIns[word]; ok {
+			fixes[i].Phrase = word + quoted
+			fixes[i].LeadIn = leadIn
+		}
+	}
 }
 
 // advice builds the action of a draft from sentences.

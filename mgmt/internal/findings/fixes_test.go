@@ -66,3 +66,15 @@ func TestNoSentenceSpellsOutACommand(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyCommandsAfterALeadInCanBecomeLinks(t *testing.T) {
+	got := rendered(`Run "%s", then "%s", and check with "%s".`, []any{showMemory, showMemory, showUsage})
+	var phrases []string
+	for _, fix := range got.Fixes {
+		phrases = append(phrases, fix.LeadIn, fix.Phrase)
+	}
+	want := []string{"Open", `Run "firemq ctl memory"`, "", "", "on", `with "firemq ctl usage"`}
+	if !reflect.DeepEqual(phrases, want) {
+		t.Errorf("got %q, want %q", phrases, want)
+	}
+}

@@ -86,7 +86,7 @@ func Describe(rows []ops.Row) ([]byte, error) {
 		"paths":    paths,
 		"components": object{
 			"schemas": g.schemas, "parameters": g.parameters, "responses": g.failures(),
-			"headers": object{ops.ErrorHeader: errorHeader()},
+			"headers": headerComponents(),
 			"securitySchemes": object{
 				"basic":  object{"type": "http", "scheme": "basic"},
 				"bearer": object{"type": "http", "scheme": "bearer"},
@@ -174,6 +174,9 @@ func (g *generator) responses(row ops.Row) object {
 		if status == http.StatusOK {
 			response["content"] = content(cmp.Or(row.Produces, mediaJSON), g.result(row))
 		}
+		if row.Out == reflect.TypeFor[api.Transferred]() || row.IsPreview() {
+			response["headers"] = headerRefs(ops.CauseHeader, ops.PlainReasonHeader)
+		}
 		all[strconv.Itoa(status)] = response
 	}
 	if row.Out == reflect.TypeFor[ops.Health]() {
@@ -191,7 +194,7 @@ func (g *generator) result(row ops.Row) object {
 }
 
 func (g *generator) failures() object {
-	headers := object{ops.ErrorHeader: ref("headers", ops.ErrorHeader)}
+	headers := headerRefs(ops.ErrorHeader, ops.CauseHeader, ops.PlainReasonHeader)
 	failure := g.schema(reflect.TypeFor[api.Error](), inResponse)
 	health := g.schema(reflect.TypeFor[ops.Health](), inResponse)
 	return object{
@@ -206,9 +209,29 @@ func (g *generator) failures() object {
 	}
 }
 
-// errorHeader has no enum, so that a generated client accepts the codes of later releases.
-func errorHeader() object {
-	return object{"required": true, "description": codeTable(), "schema": object{"type": "string"}}
+// headerComponents has no enums, so that a generated client accepts the codes of later releases.
+func headerComponents() object {
+	text := object{"type": "string"}
+	return object{
+		ops.ErrorHeader: object{"required": true, "description": codeTable(), "schema": text},
+		ops.CauseHeader: object{
+			"description": "Identifies the reason of an error, or of a transfer's result.\n\n" + causeTable(),
+			"schema":      text,
+		},
+		ops.PlainReasonHeader: object{
+			"description": "The reason for display, percent-encoded, without RabbitMQ's escapes and without options of ctl. " +
+				"If the header is absent, display the field reason.",
+			"schema": text,
+		},
+	}
+}
+
+func headerRefs(names ...string) object {
+	refs := object{}
+	for _, name := range names {
+		refs[name] = ref("headers", name)
+	}
+	return refs
 }
 
 func content(media string, schema object) object { return object{media: object{"schema": schema}} }

@@ -15,6 +15,7 @@ func FillTables(page string, rows []ops.Row) (string, error) {
 		"rabbitmq": operationTable(rows, false),
 		"previews": previewTable(rows),
 		"codes":    codeTable(),
+		"causes":   causeTable(),
 	} {
 		start := "<!-- generated: " + name + " -->\n"
 		const end = "<!-- end -->\n"
@@ -70,6 +71,15 @@ func codeTable() string {
 	b.WriteString("| Code | Meaning |\n|---|---|\n")
 	for _, c := range ops.Codes {
 		fmt.Fprintf(&b, "| `%s` | %s |\n", c.Code, c.Meaning)
+	}
+	return b.String()
+}
+
+func causeTable() string {
+	var b strings.Builder
+	b.WriteString("| Cause | Meaning |\n|---|---|\n")
+	for _, c := range ops.Causes {
+		fmt.Fprintf(&b, "| `%s` | %s |\n", c.Cause, c.Meaning)
 	}
 	return b.String()
 }
