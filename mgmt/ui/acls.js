@@ -1,9 +1,11 @@
 // Kafka ACLs.
-import { get, path, post } from "./api.js";
+import { get, hasStatus, path, post } from "./api.js";
 import { PHONE, VHOST, actionColumn, text } from "./columns.js";
 import { anchor, badge, button, card, h, num, quiet, table } from "./dom.js";
 import { ask, dialog, formDialog, vhostField } from "./form.js";
 import { listPage } from "./list.js";
+
+/** @import { Column, Context, Row, Values } from "./types.js" */
 
 const ACLS = "/kafka/acls";
 const OPERATIONS = [
@@ -19,6 +21,7 @@ const OPERATIONS = [
   "all",
 ];
 
+/** @param {Context} ctx */
 function addDialog(ctx) {
   formDialog(
     "New Kafka ACL",
@@ -59,14 +62,14 @@ function addDialog(ctx) {
       },
     ],
     "Create",
-    async ({ vhost, user, ...acl }) => {
+    async (/** @type {Values} */ { vhost, user, ...acl }) => {
       const created = await post(ACLS + path(vhost), {
         acls: [{ ...acl, principal: `User:${user.replace(/^User:/, "")}` }],
       });
       // A toast would disappear before it can be read.
       if (created.notes)
         dialog("Effects outside Kafka", () =>
-          h("div", {}, ...created.notes.map((note) => h("p", {}, note))),
+          h("div", {}, ...created.notes.map((/** @type {string} */ note) => h("p", {}, note))),
         );
       if (created.warnings) return `ACL saved, but ${created.warnings.join(", and ")}.`;
       return created.acls.length > 0 ? "ACL created." : "The ACL already exists.";
@@ -74,6 +77,7 @@ function addDialog(ctx) {
   );
 }
 
+/** @param {Row} a */
 function deleteDialog(a) {
   const effect = `${a.permission} ${a.operation} on the ${a.pattern_type} ${a.resource_type} ${a.resource_name}`;
   ask(
@@ -87,6 +91,7 @@ function deleteDialog(a) {
   );
 }
 
+/** @type {Column[]} */
 const COLUMNS = [
   { ...text("Principal", "principal"), class: "name" },
   {
@@ -104,6 +109,7 @@ const COLUMNS = [
   actionColumn((a) => button("Delete", () => deleteDialog(a), "small")),
 ];
 
+/** @param {Context} ctx */
 export const kafkaACLs = (ctx) =>
   listPage(ctx, {
     title: "Kafka ACLs",
@@ -119,12 +125,13 @@ export const kafkaACLs = (ctx) =>
   });
 
 // aclsOfUser returns a card, or false if no ACL applies to the user.
+/** @param {string} user @param {AbortSignal} signal */
 export async function aclsOfUser(user, signal) {
   let page;
   try {
     page = await get(ACLS, { user, paginate: true, page: 1, page_size: 100 }, signal);
   } catch (e) {
-    if (e.status !== 401) throw e;
+    if (!hasStatus(e, 401)) throw e;
     return card("Kafka ACLs", quiet(e.message));
   }
   const omitted = page.total_count - page.item_count;

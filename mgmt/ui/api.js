@@ -4,13 +4,24 @@ import { parseJSON } from "./json.js";
 
 const KEY = "firemq.login";
 
-class ApiError extends Error {
+export class ApiError extends Error {
+  value; // the decoded body
+  headers = new Headers();
+  /** @type {Explanation | undefined} */
+  explanation;
+
   constructor(status, error, reason) {
     super(typeof reason === "string" ? reason.trim() : reason === undefined ? `The broker returned HTTP ${status}.` : JSON.stringify(reason));
     this.status = status;
     this.error = error;
   }
 }
+
+/** @param {unknown} e @param {number[]} statuses @returns {e is ApiError} */
+export const hasStatus = (e, ...statuses) => e instanceof ApiError && statuses.includes(e.status);
+
+/** @param {unknown} e */
+export const messageOf = (e) => (e instanceof Error ? e.message : String(e));
 
 // Unreachable is a call that got no answer.
 export class Unreachable extends Error {}
@@ -125,6 +136,12 @@ export async function call(method, where, { query, body, headers, signal, raw, u
 }
 
 // send is call for any URL, without the session. Only a gateway or an authenticating proxy needs cookies.
+/**
+ * @param {string} method @param {string} url
+ * @param {{ body?: unknown, headers?: Record<string, string>, signal?: AbortSignal, raw?: boolean,
+ *   cookies?: boolean, undos?: import("./undo.js").Undo[] }} options
+ * @returns {Promise<any>}
+ */
 export async function send(method, url, { body, headers, signal, raw, cookies, undos }) {
   let answer;
   try {

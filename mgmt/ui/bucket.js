@@ -1,8 +1,10 @@
 // The state of continuous backup, on the overview.
-import { get } from "./api.js";
+import { get, hasStatus } from "./api.js";
 import { anchor, badge, bytes, card, date, duration, facts, h, num } from "./dom.js";
 
+/** @type {Record<string, string>} */
 const COLOURS = { writer: "good", guest: "critical", conflict: "critical" };
+/** @type {Record<string, string>} */
 const WARNINGS = {
   guest: "This broker is not backed up, because the prefix has another broker's restore points.",
   conflict: "Another broker has written to this prefix, so old restore points are not removed.",
@@ -14,7 +16,7 @@ export async function bucketStatus(signal) {
     const status = await get("/bucket", {}, signal);
     return status.state === "off" ? null : status;
   } catch (e) {
-    if (e.status === 404) return null; // the leader runs an earlier release
+    if (hasStatus(e, 404)) return null; // the leader runs an earlier release
     throw e;
   }
 }

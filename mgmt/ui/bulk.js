@@ -4,10 +4,13 @@ import { num, plural } from "./dom.js";
 import { vhostField } from "./form.js";
 import { previewDialog } from "./preview.js";
 
-/** @param {any} ctx @param {"Purge" | "Delete"} verb */
+/** @import { Context, Row } from "./types.js" */
+
+/** @param {Context} ctx @param {"Purge" | "Delete"} verb */
 export function bulkDialog(ctx, verb) {
   const deletes = verb === "Delete",
     filter = ctx.query.get("name") ?? "";
+  /** @param {Row} result @param {string} state */
   const describe = ({ done, skipped }, state) => [
     `${plural(done, "queue")} ${state}${verb.toLowerCase()}d.`,
     ...Object.entries(skipped).map(([reason, n]) => `${num(n)} skipped (${reason}).`),
@@ -27,8 +30,10 @@ export function bulkDialog(ctx, verb) {
       },
       vhostField(ctx),
       { name: "if-unused", label: "Skip queues with consumers", type: "checkbox" },
-      deletes && { name: "if-empty", label: "Skip queues with messages", type: "checkbox" },
-    ].filter(Boolean),
+      ...(deletes
+        ? [{ name: "if-empty", label: "Skip queues with messages", type: "checkbox" }]
+        : []),
+    ],
     request: ({ vhost, ...query }) => ({
       method: "DELETE",
       where: path("bulk", vhost, "queues") + (deletes ? "" : "/contents"),

@@ -1,5 +1,5 @@
 // The cluster as the connected node sees it. This page works without a leader.
-import { del, get, path, put } from "./api.js";
+import { del, get, hasStatus, path, put } from "./api.js";
 import {
   badge,
   button,
@@ -16,14 +16,16 @@ import {
 } from "./dom.js";
 import { ask, formDialog } from "./form.js";
 
+/** @import { Context, Values } from "./types.js" */
+
 /**
  * @typedef {{ name: string, address: string, role: string, reachable: boolean, lag: number,
  *   error?: string, damaged_files: number, version: string, uptime: number, mem_used: number,
  *   mem_alarm: boolean, disk_free: number, disk_free_alarm: boolean, drained: boolean,
  *   commit_delay: number, throttling: boolean, recovering: boolean, disk_full: boolean,
- *   diverged: boolean, claimed_by?: string, clock_offset: number,
+ *   diverged: boolean, claimed_by?: string, clock_offset: number, lag_bytes?: number,
+ *   copy?: { bytes: number, total_bytes: number },
  *   disk_slow?: boolean, disk_unstable?: boolean, forwarding_fails?: boolean }} Member
- * @typedef {{ user: { admin: boolean } }} Context
  */
 
 function addNode() {
@@ -34,7 +36,7 @@ function addNode() {
       { name: "address", label: "Peer address", required: true, placeholder: "host:25672" },
     ],
     "Add",
-    async ({ name, address }) => {
+    async (/** @type {Values} */ { name, address }) => {
       await put(path("cluster", "nodes", name), { address });
       return `Node ${name} added. Start it with an empty data directory.`;
     },
@@ -55,7 +57,7 @@ function removeNode({ name, role }) {
           await del(path("cluster", "nodes", name));
           return `Node ${name} removed.`;
         } catch (e) {
-          if (e.status !== 503 || retries === 0) throw e;
+          if (!hasStatus(e, 503) || retries === 0) throw e;
           await new Promise((resolve) => setTimeout(resolve, 1000));
         }
       }
@@ -110,7 +112,10 @@ const member = (n, connected, remove) =>
         ),
       n.commit_delay >= 1000 && badge("delaying commits", "Confirms wait for this node", "warn"),
       n.reachable &&
-        Object.entries(WARNINGS).map(([field, texts]) => n[field] && badge(...texts, "warn")),
+        Object.entries(WARNINGS).map(
+          ([field, [text, title]]) =>
+            n[/** @type {keyof Member} */ (field)] && badge(text, title, "warn"),
+        ),
     ),
     facts([
       ["Peer address", n.address],
@@ -140,8 +145,10 @@ export function cluster(ctx) {
   /** @param {AbortSignal} signal */
   const refresh = async (signal) => {
     const c = await get("/cluster", {}, signal);
-    const standalone = c.cluster_id === "" && c.nodes.length === 1;
-    const voters = c.nodes.filter((n) => n.role === "leader" || n.role === "follower");
+    /** @type {Member[]} */
+    const nodes = c.nodes;
+    const standalone = c.cluster_id === "" && nodes.length === 1;
+    const voters = nodes.filter((n) => n.role === "leader" || n.role === "follower");
     const online = voters.filter((n) => n.reachable).length;
     const healthy = voters.filter((n) => n.reachable && !n.recovering && !n.disk_full).length;
     const majority = Math.floor(voters.length / 2) + 1;
@@ -165,7 +172,7 @@ export function cluster(ctx) {
     );
     fill(
       members,
-      c.nodes.map((n) => member(n, n.name === c.node, editable && (() => removeNode(n)))),
+      nodes.map((n) => member(n, n.name === c.node, editable && (() => removeNode(n)))),
     );
   };
   return {

@@ -2,7 +2,12 @@
 import { button, bytes, num, rate } from "./dom.js";
 import { formDialog } from "./form.js";
 
-/** @param {(value: any) => string} format @param {boolean} numeric */
+/** @import { Column, Values } from "./types.js" */
+
+/**
+ * @param {(value: any) => string} format @param {boolean} numeric
+ * @returns {(title: string, field: string, more?: Partial<Column>) => Column}
+ */
 const column =
   (format, numeric = true) =>
   (title, field, more) => ({
@@ -19,6 +24,7 @@ export const text = column((v) => v, false),
   size = column(bytes),
   perSecond = column(rate);
 
+/** @param {Column["cell"]} cell */
 export const actionColumn = (cell) => ({ title: "Actions", class: "act", cell });
 
 export const VHOST = text("Vhost", "vhost"),
@@ -26,8 +32,9 @@ export const VHOST = text("Vhost", "vhost"),
   OPTIONAL = { class: "optional" };
 
 /**
- * Without a saved choice, "extra" columns are hidden, and a phone shows only the first column and the "phone" columns.
- * @param {string} list @param {{ title: string, extra?: boolean, phone?: boolean }[]} all
+ * Without a saved choice, "extra" columns are hidden, and a phone shows only the first column and
+ * the "phone" columns.
+ * @param {string} list @param {Column[]} all
  * @param {() => void} changed
  */
 export function columnChooser(list, [first, ...rest], changed) {
@@ -52,7 +59,7 @@ export function columnChooser(list, [first, ...rest], changed) {
         value: shown.includes(title),
       })),
       "Apply",
-      (values) => {
+      (/** @type {Values} */ values) => {
         localStorage.setItem(
           key,
           Object.keys(values)

@@ -3,12 +3,21 @@ import { get, path } from "./api.js";
 import { anchor, badge, button, buttonRow, duration, fill, h, num, plural, table } from "./dom.js";
 import { form } from "./form.js";
 
+/** @import { Column } from "./types.js" */
+
 const MAX_GROUPS = 1000; // every message can have another cause
 
 /** @typedef {{ source_queue: string, reason: string }} Cause It is also a filter. */
-/** @typedef {Cause & { messages: number, oldest_at: number, newest_at: number, source_missing: boolean }} Group */
+/**
+ * @typedef {Cause & { messages: number, oldest_at: number, newest_at: number, source_missing:
+ *   boolean }} Group
+ */
 
-/** Adds the groups of a page, and returns the messages of those that do not fit. @param {Map<string, Group>} sums @param {Group[]} groups */
+/**
+ * Adds the groups of a page, and returns the messages of those that do not fit.
+ * @param {Map<string, Group>} sums
+ * @param {Group[]} groups
+ */
 function addGroups(sums, groups) {
   let omitted = 0;
   for (const g of groups) {
@@ -38,6 +47,7 @@ const age = (at) => (at ? duration(Date.now() - at) : "–");
 export function deadLetters(vhost, queue, actions) {
   const status = h("p", { class: "quiet", "aria-live": "polite" });
   const out = h("div", { class: "messages" });
+  /** @type {Column[]} */
   const columns = [
     {
       title: "Source",

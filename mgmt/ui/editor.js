@@ -1,9 +1,11 @@
-// The dialog that publishes an edited copy of a message. It sends only the edits, and the broker takes
-// everything else from the original.
+// The dialog that publishes an edited copy of a message. It sends only the edits, and the broker
+// takes everything else from the original.
 import { path, post } from "./api.js";
 import { bytes, fill, h, note, show } from "./dom.js";
 import { dialog, form } from "./form.js";
 import { parseJSON } from "./json.js";
+
+/** @import { Values } from "./types.js" */
 
 /** @typedef {import("./messagetable.js").Message} Message */
 /** @typedef {{ queue: string, selection?: string }} Source Where a message was browsed. */
@@ -13,7 +15,10 @@ export const EDITABLE = 1 << 20; // payload bytes; a larger text area is too slo
 /** @param {unknown} v */
 const isObject = (v) => v instanceof Object && Object.getPrototypeOf(v) === Object.prototype;
 
-/** Returns the JSON merge patch (RFC 7386) between two values. @param {any} before @param {any} after */
+/**
+ * Returns the JSON merge patch (RFC 7386) between two values.
+ * @param {any} before @param {any} after @returns {unknown}
+ */
 function mergePatch(before, after) {
   if (!isObject(before) || !isObject(after)) return after;
   return Object.fromEntries(
@@ -28,7 +33,9 @@ function mergePatch(before, after) {
 
 /**
  * Returns the payload for a text area, which turns every line end into LF.
- * @param {Message} m @param {Uint8Array} data @returns {{ text: string, encoding: string, lineEnd: string }}
+ * @param {Message} m
+ * @param {Uint8Array} data
+ * @returns {{ text: string, encoding: string, lineEnd: string }}
  */
 function editable({ payload, payload_encoding: encoding }, data) {
   const lineEnds = new Set(payload.match(/\r\n?|\n/g));
@@ -53,7 +60,10 @@ function destination({ exchange, routing_key: key, headers, keep_routing: direct
     : target;
 }
 
-/** Adds the fix to the errors that are worded as in RabbitMQ. @param {any} e */
+/**
+ * Adds the fix to the errors that are worded as in RabbitMQ.
+ * @param {import("./api.js").ApiError} e
+ */
 function explain(e) {
   if (e.value?.reason?.[0] === "not_base64")
     e.message = "The payload is not valid base64. Correct it and publish again.";
@@ -72,6 +82,7 @@ export function editCopy(vhost, { queue, selection }, m, data, target = queue) {
   const { headers = {}, ...properties } = m.properties;
   // A record's key can come from its routing key, which the copy does not keep.
   const recordKey = m.record_key_encoding === "string" && { "x-kafka-key": m.record_key };
+  /** @param {Values} v */
   const publish = async (v) => {
     const patch = mergePatch({ ...properties, headers }, { ...v.properties, headers: v.headers });
     if (JSON.stringify(patch).includes("\ufffd"))
@@ -148,6 +159,7 @@ export function editCopy(vhost, { queue, selection }, m, data, target = queue) {
   );
   const route = h("p", { role: "status" });
   const showRoute = () => {
+    /** @type {Values} */
     const v = Object.fromEntries(new FormData(el));
     try {
       v.headers = parseJSON(v.headers);

@@ -6,10 +6,12 @@ import { pagedList } from "./list.js";
 import { action, setAside, stateBadge } from "./shovels.js";
 import { newUpstream, upstreamList } from "./upstreams.js";
 
+/** @import { Column, Context } from "./types.js" */
+
 /** @param {Record<string, any>} l */
 const nameOf = (l) => `${l[l.type]} from ${l.upstream}`;
 
-/** @param {import("./shovels.js").Context} ctx */
+/** @param {Context} ctx */
 const linkList = (ctx) =>
   pagedList(ctx, {
     title: "Link list",
@@ -21,7 +23,7 @@ const linkList = (ctx) =>
     query: { paginate: true },
     fields:
       "id,node,type,exchange,queue,upstream_exchange,upstream_queue,uri,blocked_status,error,refused_message",
-    columns: [
+    columns: /** @satisfies {Column[]} */ ([
       {
         title: "Link",
         sort: "upstream",
@@ -54,10 +56,10 @@ const linkList = (ctx) =>
             ),
           ),
       },
-    ],
+    ]),
   });
 
-/** @param {import("./shovels.js").Context} ctx */
+/** @param {Context} ctx */
 export function federation(ctx) {
   const links = linkList(ctx),
     upstreams = upstreamList(ctx);
@@ -65,7 +67,8 @@ export function federation(ctx) {
     title: "Federation",
     vhosts: true,
     every: 2000,
-    refresh: (signal) => Promise.all([links.refresh(signal), upstreams.refresh(signal)]),
+    refresh: (/** @type {AbortSignal} */ signal) =>
+      Promise.all([links.refresh(signal), upstreams.refresh(signal)]),
     content: [
       heading(h("h1", {}, "Federation"), newUpstream(ctx)),
       h("h2", {}, "Links"),

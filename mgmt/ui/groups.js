@@ -3,6 +3,8 @@ import { get } from "./api.js";
 import { count } from "./columns.js";
 import { duration, h, num, plural, quiet, table } from "./dom.js";
 
+/** @import { Column } from "./types.js" */
+
 /** Returns rows for facts. @param {Record<string, any>} q */
 export const workQueueFacts = (q) => [
   [
@@ -17,6 +19,7 @@ export const workQueueFacts = (q) => [
   ],
 ];
 
+/** @type {Column[]} */
 const COLUMNS = [
   { title: "Key", class: "source", cell: (g) => h("code", {}, g.key || "?") },
   count("Ready", "ready"),
@@ -29,7 +32,11 @@ const COLUMNS = [
   },
 ];
 
-/** An error stays in the card, because the page needs no read permission. @param {string} where @param {AbortSignal} signal */
+/**
+ * An error stays in the card, because the page needs no read permission.
+ * @param {string} where
+ * @param {AbortSignal} signal
+ */
 export const blockedGroups = (where, signal) =>
   get(`${where}/groups`, {}, signal).then(
     (v) => [

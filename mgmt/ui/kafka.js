@@ -19,12 +19,15 @@ import { ask, formDialog, without } from "./form.js";
 import { listPage } from "./list.js";
 import { objectPage } from "./object.js";
 
+/** @import { Column, Context, Row, Values } from "./types.js" */
+
 const GROUPS = "/kafka/groups",
   BY_LAG = { sort: "lag", sort_reverse: true };
 // Without the column "partitions", the broker builds no row for each partition.
 const TOTALS = "name,vhost,topics,state,member_count,lag";
 
 const LAG = count("Lag", "lag", PHONE);
+/** @type {Column} */
 const NAME = {
   title: "Group",
   sort: "name",
@@ -33,9 +36,15 @@ const NAME = {
 };
 const STATE = text("State", "state");
 const MEMBERS = count("Members", "member_count");
+/** @type {Column} */
 const TOPICS = { title: "Topics", class: "source", cell: ({ topics }) => firstNames(topics) };
 
-/** Counts the lag in one stream or topic. @param {string} vhost @param {{ stream?: string, topic?: string }} only @param {AbortSignal} signal */
+/**
+ * Counts the lag in one stream or topic.
+ * @param {string} vhost
+ * @param {{ stream?: string, topic?: string }} only
+ * @param {AbortSignal} signal
+ */
 export async function groupsOf(vhost, only, signal) {
   const page = await get(
     GROUPS + path(vhost),
@@ -53,6 +62,7 @@ export async function groupsOf(vhost, only, signal) {
   );
 }
 
+/** @param {Context} ctx */
 const groupList = (ctx) =>
   listPage(ctx, {
     title: "Kafka groups",
@@ -68,6 +78,7 @@ const groupList = (ctx) =>
     columns: [NAME, VHOST, TOPICS, STATE, MEMBERS, LAG],
   });
 
+/** @param {Row} g */
 function resetDialog(g) {
   formDialog(
     `Reset offsets of ${g.name}`,
@@ -83,7 +94,7 @@ function resetDialog(g) {
       },
     ],
     "Reset",
-    async (values) => {
+    async (/** @type {Values} */ values) => {
       await post(GROUPS + path(g.vhost, g.name, "reset-offsets"), without(values));
       return "Offsets reset.";
     },
@@ -91,6 +102,7 @@ function resetDialog(g) {
   );
 }
 
+/** @param {Row} g */
 function deleteDialog(g) {
   ask(
     `Delete ${g.name}`,
@@ -104,9 +116,11 @@ function deleteDialog(g) {
   );
 }
 
+/** @param {string} vhost @param {string} name */
 function groupPage(vhost, name) {
   const body = card(),
     actions = buttonRow();
+  /** @param {AbortSignal} signal */
   const refresh = async (signal) => {
     const g = await get(GROUPS + path(vhost, name), {}, signal),
       empty = g.state === "Empty";
@@ -125,7 +139,7 @@ function groupPage(vhost, name) {
       ),
       table(
         "Partitions",
-        [
+        /** @satisfies {Column[]} */ ([
           text("Topic", "topic"),
           count("Partition", "partition"),
           LAG,
@@ -133,7 +147,7 @@ function groupPage(vhost, name) {
           count("End", "end_offset"),
           { title: "Stream", cell: (p) => anchor(p.stream, "queues", vhost, p.stream) },
           { title: "Owner", cell: ({ owner }) => owner && `${owner.client_id} on ${owner.host}` },
-        ],
+        ]),
         g.partitions,
         "No partitions.",
       ),
@@ -153,4 +167,5 @@ function groupPage(vhost, name) {
   );
 }
 
+/** @param {Context} ctx @param {string} vhost @param {string} name */
 export const kafkaGroups = (ctx, vhost, name) => (name ? groupPage(vhost, name) : groupList(ctx));

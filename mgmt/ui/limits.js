@@ -3,6 +3,8 @@ import { del, path, put } from "./api.js";
 import { bytes, num, objectFacts } from "./dom.js";
 import { form } from "./form.js";
 
+/** @import { Values } from "./types.js" */
+
 const RATES = [
   ["max-publish-rate", "published messages per second"],
   ["max-publish-byte-rate", "published bytes per second"],
@@ -68,7 +70,7 @@ export const limitForm = (kind, name) =>
     [
       {
         text: "Set limit",
-        run: async ({ which, value, prefix }) => {
+        run: async (/** @type {Values} */ { which, value, prefix }) => {
           if (prefix && which !== "max-bytes")
             throw new Error("A prefix applies only to stored bytes.");
           const where = path(`${kind}-limits`, name, prefix ? `${which}:${prefix}` : which);

@@ -20,6 +20,8 @@ import {
 import { EDITABLE, editCopy } from "./editor.js";
 import { indent } from "./json.js";
 
+/** @import { Row } from "./types.js" */
+
 /** @typedef {Record<string, any>} Message A message from the browse or get endpoint. */
 
 export const SHOWN = 50_000; // payload bytes
@@ -44,7 +46,7 @@ function deaths(m) {
 async function copy(text) {
   if (navigator.clipboard) return navigator.clipboard.writeText(text);
   // The Clipboard API is unavailable over plain HTTP.
-  document.oncopy = (e) => (e.clipboardData.setData("text/plain", text), false);
+  document.oncopy = (e) => (e.clipboardData?.setData("text/plain", text), false);
   const copied = document.execCommand("copy");
   document.oncopy = null;
   if (!copied) throw new Error("The browser denied clipboard access. Use Download.");
@@ -77,20 +79,25 @@ function recordKey(m) {
   ];
 }
 
-/** @param {Message} m @param {() => Promise<Message>} [fetchFull] @param {(m: Message) => void} [edit] */
+/**
+ * @param {Message} m
+ * @param {() => Promise<Message>} [fetchFull]
+ * @param {(m: Message) => void} [edit]
+ */
 function payload(m, fetchFull, edit) {
   const truncated = m.payload_bytes > SHOWN;
   const raw = truncated ? m.payload.slice(0, SHOWN) : m.payload;
   const pretty = indent(raw);
   const text = h("pre", { tabindex: "0" }, pretty);
   const view = { Raw: false, Hex: false };
+  /** @param {"Raw" | "Hex"} name */
   const option = (name) =>
     h(
       "label",
       { class: "inline" },
       h("input", {
         type: "checkbox",
-        onchange: (e) => {
+        onchange: (/** @type {{ target: HTMLInputElement }} */ e) => {
           view[name] = e.target.checked;
           text.classList.toggle("hex", view.Hex);
           if (view.Hex) fill(text, hexDump(decode(m).subarray(0, SHOWN)));
@@ -99,6 +106,7 @@ function payload(m, fetchFull, edit) {
       }),
       name,
     );
+  /** @param {string} label @param {(m: Message) => unknown} run @param {boolean} [whole] */
   const action = (label, run, whole = true) =>
     button(
       label,
@@ -162,15 +170,18 @@ function metadata(m) {
         `Dead-letter history ${++histories}`,
         [...new Set(["reason", "queue", "time", ...history.flatMap(Object.keys)])]
           .slice(0, 12)
-          .map((key) => ({ title: key, cell: (d) => (key === "time" ? time : show)(d[key]) })),
+          .map((key) => ({
+            title: key,
+            cell: (/** @type {Row} */ d) => (key === "time" ? time : show)(d[key]),
+          })),
         history,
       ),
     ],
   ];
 }
 
-// The style sheet shows the "death" columns only if the table has a dead letter, and "stored" only for a stream.
-// "partition" and "record-key" likewise need a row that has one.
+// The style sheet shows the "death" columns only if the table has a dead letter, and "stored" only
+// for a stream. "partition" and "record-key" likewise need a row that has one.
 const COLUMNS = [
   ["Message", "nowrap"],
   ["Partition", "partition source"],
@@ -184,7 +195,7 @@ const COLUMNS = [
   ["Size", "num optional"],
 ];
 
-/** Returns an empty table for messageRow's elements. */
+/** Returns an empty table for messageRow's elements. @param {boolean} [stream] */
 export const messageTable = (stream) =>
   h(
     "table",
@@ -204,11 +215,14 @@ export const messageTable = (stream) =>
 
 /**
  * @param {string} vhost @param {Message} m
- * @param {{ index: number, open: boolean, checkbox?: Node, partition?: string, fetchFull?: () => Promise<Message>, source?: import("./editor.js").Source }} o
+ * @param {{ index: number, open?: boolean, checkbox?: Node, partition?: string, fetchFull?: () =>
+ *   Promise<Message>, source?: import("./editor.js").Source }} o
  */
 export function messageRow(vhost, m, { index, open, checkbox, partition, fetchFull, source }) {
   const [death] = deaths(m);
-  const edit = source && ((full) => editCopy(vhost, source, full, decode(full), death?.queue));
+  const edit =
+    source &&
+    ((/** @type {Message} */ full) => editCopy(vhost, source, full, decode(full), death?.queue));
   const toggle = () => {
     const details = body.rows[1];
     number.setAttribute("aria-expanded", !details);

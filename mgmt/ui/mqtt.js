@@ -23,11 +23,13 @@ import { listPage, pagedList } from "./list.js";
 import { objectPage } from "./object.js";
 import { previewDialog } from "./preview.js";
 
+/** @import { Column, Context, Values } from "./types.js" */
+
 /** @typedef {Record<string, any>} Session */
 
 const NEVER = 2 ** 32 - 1;
 
-/** @param {Record<string, any>} ctx */
+/** @param {Context} ctx */
 export function mqtt(ctx) {
   const [tab, vhost, id] = ctx.rest;
   if (id !== undefined) return session(vhost, id);
@@ -57,7 +59,7 @@ function expiry(s) {
     : "on disconnect";
 }
 
-/** @param {Record<string, any>} ctx */
+/** @param {Context} ctx */
 const sessions = (ctx) =>
   listPage(ctx, {
     title: "MQTT sessions",
@@ -66,7 +68,7 @@ const sessions = (ctx) =>
     vhosts: true,
     empty: "No MQTT sessions.",
     where: () => `/mqtt/sessions${ctx.scope}`,
-    columns: [
+    columns: /** @satisfies {Column[]} */ ([
       {
         title: "Client ID",
         sort: "client_id",
@@ -79,7 +81,7 @@ const sessions = (ctx) =>
       count("Subscriptions", "subscription_count"),
       count("Queued", "messages", PHONE),
       { title: "Expires", cell: expiry },
-    ],
+    ]),
   });
 
 /** The state of a session, for its own page and that of its connection. @param {Session} s */
@@ -121,7 +123,7 @@ export function sessionCards(s) {
       "Subscriptions",
       table(
         "Subscriptions",
-        [
+        /** @satisfies {Column[]} */ ([
           text("Topic filter", "filter", { class: "name" }),
           { title: "QoS", num: true, cell: (sub) => sub.qos },
           {
@@ -132,7 +134,7 @@ export function sessionCards(s) {
                 .join(", "),
           },
           { title: "Queue", class: "optional", cell: (sub) => queue(sub.queue) },
-        ],
+        ]),
         s.subscriptions,
         "No subscriptions.",
       ),
@@ -165,7 +167,7 @@ function session(vhost, id) {
   );
 }
 
-/** @param {Record<string, any>} ctx */
+/** @param {Context} ctx */
 function retained(ctx) {
   const vhost = ctx.vhost || (ctx.vhosts.includes("/") ? "/" : ctx.vhosts[0]),
     where = path("mqtt", "retained", vhost);
@@ -191,7 +193,7 @@ function retained(ctx) {
     where: () => where,
     query,
     empty: "No retained messages.",
-    columns: [
+    columns: /** @satisfies {Column[]} */ ([
       text("Topic", "topic", { class: "name" }),
       {
         title: "Payload",
@@ -211,7 +213,7 @@ function retained(ctx) {
         cell: (m) => (m.expires_at ? date(m.expires_at) : "never"),
       },
       actionColumn((m) => rowButton("Delete", m.topic, () => remove(m.topic))),
-    ],
+    ]),
   });
   /** @param {{ filter: string }} values */
   const apply = ({ filter }) => {
@@ -257,7 +259,7 @@ function retained(ctx) {
         text: "Delete all matching",
         kind: "danger",
         enabled,
-        run: (v) => remove(v.filter, v.filter),
+        run: (/** @type {Values} */ v) => remove(v.filter, v.filter),
       },
     ],
     { label: "Topic filter" },

@@ -4,7 +4,10 @@ import { bytes, card, facts, fill, h, link, table, twoColumns } from "./dom.js";
 import { findingsFor } from "./health.js";
 import { node as resources } from "./overview.js";
 
+/** @import { Column, Context, Row } from "./types.js" */
+
 // The API reports memory under RabbitMQ's category names.
+/** @type {Record<string, string>} */
 const MEMORY = {
   binary: "Messages",
   msg_index: "Queue indexes",
@@ -22,7 +25,7 @@ const MEMORY = {
   reserved_unallocated: "Mapped files and other",
 };
 
-/** @param {{ rest: string[], node: string }} ctx */
+/** @param {Context} ctx */
 export function nodes(ctx) {
   const name = ctx.rest[0] ?? ctx.node;
   const tabs = h("nav", { class: "tabs", "aria-label": "Nodes" }),
@@ -36,7 +39,7 @@ export function nodes(ctx) {
     ]);
     fill(
       tabs,
-      all.map((m) =>
+      all.map((/** @type {Row} */ m) =>
         h("a", { href: link("nodes", m.name), "aria-current": m.name === name && "page" }, m.name),
       ),
     );
@@ -56,10 +59,10 @@ export function nodes(ctx) {
       memory,
       table(
         "Memory by category",
-        [
+        /** @satisfies {Column<string>[]} */ ([
           { title: "Category", cell: (key) => MEMORY[key] },
           { title: "Size", num: true, cell: (key) => bytes(n.memory[key]) },
-        ],
+        ]),
         Object.keys(MEMORY)
           .filter((key) => n.memory?.[key] > 0)
           .sort((a, b) => n.memory[b] - n.memory[a]),

@@ -2,11 +2,31 @@
 import { button, buttonRow, capitalized, h, heading } from "./dom.js";
 import { previewDialog } from "./preview.js";
 
+/** @import { Context } from "./types.js" */
+
 /**
- * @param {{ leave: (hash: string) => void }} ctx
- * @param {object} o Its kind, name, vhost, badges, actions, refresh and content. list is the address of the list,
- * and removal has the path to delete (where), the text of that dialog, and whether messages go with it (erases).
+ * @typedef {object} ObjectPage
+ * @property {string} kind
+ * @property {string} name
+ * @property {string} [vhost]
+ * @property {string} [list] The address of the list.
+ * @property {Node} [title]
+ * @property {unknown} [badges]
+ * @property {unknown} [actions]
+ * @property {Removal} [removal]
+ * @property {(signal: AbortSignal) => Promise<void>} refresh
+ * @property {unknown} content
+ * @property {string} [missing] The text to show if the object does not exist.
  */
+
+/**
+ * @typedef {object} Removal
+ * @property {string} where The path to delete.
+ * @property {string} [text] The text of the dialog.
+ * @property {boolean} [erases] Messages are deleted with the object.
+ */
+
+/** @param {Partial<Context>} ctx Only a removal needs it. @param {ObjectPage} page */
 export function objectPage(
   ctx,
   {
@@ -23,7 +43,8 @@ export function objectPage(
     missing,
   },
 ) {
-  const remove = () =>
+  /** @param {Removal} removal */
+  const remove = (removal) =>
     previewDialog({
       ...removal,
       title: `Delete ${kind}`,
@@ -31,7 +52,7 @@ export function objectPage(
       typed: removal.erases && name.length < 60 ? name : undefined,
       request: () => ({ method: "DELETE", where: removal.where }),
       done: () => {
-        ctx.leave(`#/${list}`);
+        ctx.leave?.(`#/${list}`);
         return `${capitalized(kind)} ${name} deleted.`;
       },
     });
@@ -55,7 +76,7 @@ export function objectPage(
           title,
           badges,
         ),
-        buttonRow(actions, removal && button("Delete", remove, "danger")),
+        buttonRow(actions, removal && button("Delete", () => remove(removal), "danger")),
       ),
       content,
     ],

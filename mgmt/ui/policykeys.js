@@ -16,7 +16,7 @@ function editDistance(a, b) {
       next.push(Math.min(next[j] + 1, row[j + 1] + 1, row[j] + Number(letter !== b[j])));
     row = next;
   }
-  return row.at(-1);
+  return row[b.length];
 }
 
 /** Throws for the first invalid key. An imported policy may keep those of its current definition.

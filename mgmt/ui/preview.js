@@ -1,14 +1,21 @@
 // The dialog of every action that can lose messages. It shows the broker's preview, and limits the
 // confirmed action to the loss that it showed.
-import { call } from "./api.js";
+import { call, hasStatus } from "./api.js";
 import { fill, h, plural } from "./dom.js";
 import { confirmation, dialog, form } from "./form.js";
 import { describeUndo, offerUndo } from "./undo.js";
 
-/** @typedef {Record<string, any>} Values */
+/** @import { Row, Values } from "./types.js" */
+
 /** @typedef {Record<string, any>} Preview See mgmt/api/preview.go. */
-/** @typedef {{ method: string, where: string, body?: any, query?: Values, headers?: Values, undos?: import("./undo.js").Undo[] }} Request */
-/** @typedef {(request: Request, shown: Preview, progress: HTMLElement, values: Values) => Promise<any>} Perform */
+/**
+ * @typedef {{ method: string, where: string, body?: any, query?: Values, headers?: Values, undos?:
+ *   import("./undo.js").Undo[] }} Request
+ */
+/**
+ * @typedef {(request: Request, shown: Preview, progress: HTMLElement, values: Values) =>
+ *   Promise<any>} Perform
+ */
 
 /**
  * @typedef {object} Action
@@ -16,13 +23,14 @@ import { describeUndo, offerUndo } from "./undo.js";
  * @property {string} [text]
  * @property {string} verb The label of the button that confirms.
  * @property {string} [kind] The class of that button.
- * @property {string} [typed] Text that the user must type first.
+ * @property {string | undefined} [typed] Text that the user must type first.
  * @property {boolean} [erases] The action can bypass the trash.
  * @property {object[]} [fields] Changing one discards the preview.
  * @property {object} [more] Further fields, as in a form.
  * @property {boolean} [edits] There is nothing to preview until a field has changed.
  * @property {(values: Values) => Request | Promise<Request>} request
- * @property {(preview: Preview, values: Values) => string[]} [details] Sentences to show before the effects.
+ * @property {(preview: Preview, values: Values) => string[]} [details] Sentences to show before the
+ *   effects.
  * @property {Perform} [perform] For an action that does not accept max-lost.
  * @property {(response: any, values: Values) => string | Promise<string>} done Returns the toast.
  */
@@ -32,7 +40,7 @@ async function fetchPreview({ method, where, body, query }, signal) {
   try {
     return await call(method, `/preview${where}`, { body, query, signal });
   } catch (e) {
-    const unsupported = [404, 405].includes(e.status) && !e.headers.has("FireMQ-Preview");
+    const unsupported = hasStatus(e, 404, 405) && !e.headers.has("FireMQ-Preview");
     throw unsupported
       ? new Error(
           "This broker does not support previews, so nothing was changed. Reload the page, or finish the upgrade.",
@@ -64,9 +72,11 @@ function describe(
         ),
     atRisk > 0 &&
       h("p", { class: "problem" }, `${plural(atRisk, "more message")} can be lost later.`),
-    (warnings ?? []).map((text) => h("p", { class: "problem" }, text)),
+    (warnings ?? []).map((/** @type {string} */ text) => h("p", { class: "problem" }, text)),
     undo && h("p", {}, describeUndo(undo)),
-    [...details, ...(effects ?? []).map((e) => e.description)].map((text) => h("p", {}, text)),
+    [...details, ...(effects ?? []).map((/** @type {Row} */ e) => e.description)].map((text) =>
+      h("p", {}, text),
+    ),
     omitted > 0 && h("p", {}, `${plural(omitted, "more object is", "more objects are")} affected.`),
   ];
 }
@@ -137,7 +147,9 @@ export function previewDialog(action) {
   };
 
   const run = async () => {
+    if (shown === undefined) return; // the button is disabled without a preview
     const { values, preview } = shown;
+    /** @type {import("./undo.js").Undo[]} */
     const undos = [];
     options.inert = erasure.inert = true;
     try {
@@ -151,7 +163,7 @@ export function previewDialog(action) {
     } catch (e) {
       if (undos.some((u) => u.possible)) offerUndo("The action was done in part.", undos);
       discard(); // a part may have been done, so a second attempt needs a new preview
-      if (e.status !== 409 || action.perform) throw e;
+      if (!hasStatus(e, 409) || action.perform) throw e;
       await load(values);
       offer.hidden = false;
       throw new Error(
@@ -172,7 +184,7 @@ export function previewDialog(action) {
     shown !== undefined &&
     shown.preview.queues?.done !== 0 &&
     (shown.preview.transfer?.done !== 0 || shown.preview.transfer.restored !== undefined);
-  const confirm = confirmation({ ...action, run, enabled }, () => el.close());
+  const confirm = confirmation({ ...action, typed: action.typed, run, enabled }, () => el.close());
   const el = dialog(action.title, () => [
     action.text && h("p", {}, action.text),
     options,

@@ -15,7 +15,7 @@ import {
 } from "./dom.js";
 import { NAME_FIELD, ask, formDialog, vhostField, without } from "./form.js";
 
-/** @typedef {{ vhost: string, scope: string, vhosts: string[] }} Context */
+/** @import { Context, Values } from "./types.js" */
 
 /** createButton opens a form for a new parameter. `value` turns the fields into its value.
  * @param {Context} ctx @param {string} noun @param {string} component @param {object[]} fields
@@ -27,7 +27,7 @@ export function createButton(ctx, noun, component, fields, value) {
       title,
       [NAME_FIELD, vhostField(ctx), ...fields],
       "Create",
-      async ({ name, vhost, more, ...v }) => {
+      async (/** @type {Values} */ { name, vhost, more, ...v }) => {
         const body = { value: { ...value(without(v), vhost), ...more } };
         await call("PUT", path("parameters", component, vhost, name), {
           body,
@@ -79,7 +79,12 @@ export const stateBadge = (s) =>
     (s.reason ?? s.error) ? "warn" : "good",
   );
 
-/** @param {string} title @param {Record<string, any>} s @param {any[][]} endpoints @param {any} buttons */
+/**
+ * @param {string} title
+ * @param {Record<string, any>} s
+ * @param {any[][]} endpoints
+ * @param {any} buttons
+ */
 function linkCard(title, s, endpoints, buttons) {
   const problem = s.reason ?? s.error;
   return card(

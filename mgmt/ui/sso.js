@@ -1,5 +1,8 @@
-// Single sign-on. The broker makes all requests to the identity provider, and the page keeps the state.
+// Single sign-on. The broker makes all requests to the identity provider, and the page keeps the
+// state.
 import { renewSession, send, session, setSession, watchExpiry } from "./api.js";
+
+/** @import { Row } from "./types.js" */
 
 const PENDING = "firemq.sso",
   CALLBACK = "#callback?",
@@ -9,6 +12,7 @@ const PENDING = "firemq.sso",
 const home = new URL(".", location.href).href;
 const redirectURI = `${home}js/oidc-oauth/login-callback.html`;
 
+/** @param {Row} provider */
 export async function startSSO({ id, portal_url }) {
   if (portal_url) return location.assign(portal_url);
   const { url, ...pending } = await send("POST", "login/start", {
@@ -19,6 +23,7 @@ export async function startSSO({ id, portal_url }) {
 }
 
 // finishSSO takes over a login from a provider or a portal, and reports whether there was one.
+/** @param {Row[]} providers */
 export async function finishSSO(providers) {
   if (location.hash.startsWith(CALLBACK)) {
     await finishRedirect(new URLSearchParams(location.hash.slice(CALLBACK.length)));
@@ -36,8 +41,9 @@ export async function finishSSO(providers) {
   return Boolean(access_token);
 }
 
+/** @param {URLSearchParams} response */
 async function finishRedirect(response) {
-  const pending = JSON.parse(sessionStorage.getItem(PENDING));
+  const pending = JSON.parse(sessionStorage.getItem(PENDING) ?? "null");
   sessionStorage.removeItem(PENDING);
   history.replaceState(null, "", pending?.hash || home);
   // The state ties the response to this tab, and the issuer (RFC 9207) to the chosen provider.
@@ -60,6 +66,7 @@ async function finishRedirect(response) {
 }
 
 // redeem returns the session that follows old, for an authorization code or a refresh token.
+/** @param {Row} old @param {object} body @param {string | null} grant */
 async function redeem(old, body, grant) {
   const t = await send("POST", "login/token", {
     body: { id: old.id, ...body },
@@ -89,6 +96,7 @@ async function refresh() {
   await new Promise((resolve) => setTimeout(resolve, 50)); // the other tabs get the new token before the lock
 }
 
+/** @type {Promise<unknown> | null} */
 let renewing = null;
 watchExpiry(
   () =>

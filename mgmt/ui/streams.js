@@ -23,8 +23,11 @@ import { argumentFields, enteredArguments, queueLink } from "./queues.js";
 import { topicSearch } from "./topicsearch.js";
 import { topicSettings } from "./topicsettings.js";
 
+/** @import { Column, Context, Row, Values } from "./types.js" */
+
 const SUPER = "/stream/super-streams";
 
+/** @param {Row} s */
 const tiers = (s) =>
   bytes(s.message_bytes) + (s.offloaded_bytes ? ` (${bytes(s.local_bytes)} on disk)` : "");
 
@@ -35,6 +38,7 @@ const FIGURES = [
   count("Max lag", "max_offset_lag", PHONE),
 ];
 
+/** @param {Context} ctx @param {string} what @param {boolean} isSuper */
 function create(ctx, what, isSuper) {
   formDialog(
     `New ${what}`,
@@ -59,7 +63,7 @@ function create(ctx, what, isSuper) {
       },
     ].filter(Boolean),
     "Create",
-    async (v) => {
+    async (/** @type {Values} */ v) => {
       const args = enteredArguments(v);
       const where = path(v.vhost, v.name),
         bare = Object.fromEntries(
@@ -85,6 +89,7 @@ function create(ctx, what, isSuper) {
   );
 }
 
+/** @param {Context} ctx */
 export function streams(ctx) {
   const [tab = "", vhost, name] = ctx.rest;
   if (tab === "super" && name) return superStream(ctx, vhost, name);
@@ -102,6 +107,7 @@ export function streams(ctx) {
   );
 }
 
+/** @param {Context} ctx @param {boolean} isSuper */
 function list(ctx, isSuper) {
   const what = isSuper ? "super stream" : "stream";
   return listPage(ctx, {
@@ -115,7 +121,7 @@ function list(ctx, isSuper) {
     fields: "local_bytes,offloaded_bytes",
     empty: `There are no ${what}s here yet.`,
     actions: button(`New ${what}`, () => create(ctx, what, isSuper), "primary"),
-    columns: [
+    columns: /** @satisfies {Column[]} */ ([
       {
         title: "Name",
         sort: "name",
@@ -125,17 +131,21 @@ function list(ctx, isSuper) {
       VHOST,
       ...(isSuper ? [count("Partitions", "partition_count")] : []),
       ...FIGURES,
-    ],
+    ]),
   });
 }
 
+/** @param {Context} ctx @param {string} vhost @param {string} name */
 function superStream(ctx, vhost, name) {
   const where = SUPER + path(vhost, name),
     partitions = h("div", { class: "grid" });
+  /** @type {string[]} */
   let names = [];
+  /** @param {AbortSignal} signal */
   const refresh = async (signal) => {
     const s = await get(where, {}, signal);
-    names = [...new Set(s.partitions.map((p) => p.name))]; // a stream can have several keys
+    // A stream can have several keys.
+    names = [...new Set(s.partitions.map((/** @type {Row} */ p) => p.name))];
     const cards = await Promise.all([
       groupsOf(vhost, { topic: name }, signal),
       topicSettings(where, signal),
@@ -154,11 +164,11 @@ function superStream(ctx, vhost, name) {
         "Partitions",
         table(
           "Partitions",
-          [
+          /** @satisfies {Column[]} */ ([
             { title: "Stream", cell: (p) => queueLink({ vhost, name: p.name }) },
             text("Key", "binding_key"),
             ...FIGURES.map((c) => ({ ...c, class: c.phone ? "" : "optional" })),
-          ],
+          ]),
           s.partitions,
           "No partitions.",
         ),

@@ -23,13 +23,18 @@ import { previewDialog } from "./preview.js";
 import { topicSearch } from "./topicsearch.js";
 import { settingFacts } from "./topicsettings.js";
 
+/** @import { Column, Context, Row, Values } from "./types.js" */
+
 const TOPICS = "/kafka/topics";
 const MAIN_SETTINGS = ["retention.ms", "retention.bytes", "cleanup.policy"];
 
+/** @param {Row} setting */
 const isMain = ({ name }) => MAIN_SETTINGS.includes(name);
+/** @param {number} n */
 const offline = (n) =>
   n > 0 && [" ", badge("offline", "A partition's stream has been deleted", "warn")];
 
+/** @param {Context} ctx */
 const create = (ctx) =>
   formDialog(
     "New topic",
@@ -40,15 +45,16 @@ const create = (ctx) =>
       ...MAIN_SETTINGS.map((name) => ({ name, label: name, placeholder: "default" })),
     ],
     "Create",
-    async ({ name, vhost, partitions, ...settings }) => {
+    async (/** @type {Values} */ { name, vhost, partitions, ...settings }) => {
       await put(TOPICS + path(vhost, name), { partitions, settings: without(settings) });
       return `Topic ${name} created.`;
     },
   );
 
+/** @param {Context} ctx */
 export const topics = (ctx) =>
   ctx.rest.length === 2
-    ? topic(ctx, ...ctx.rest)
+    ? topic(ctx, ctx.rest[0], ctx.rest[1])
     : listPage(ctx, {
         title: "Topics",
         what: "topics",
@@ -57,7 +63,7 @@ export const topics = (ctx) =>
         where: () => TOPICS + ctx.scope,
         empty: "There are no topics here yet.",
         actions: button("New topic", () => create(ctx), "primary"),
-        columns: [
+        columns: /** @satisfies {Column[]} */ ([
           {
             title: "Name",
             sort: "name",
@@ -70,7 +76,7 @@ export const topics = (ctx) =>
           size("Size", "message_bytes"),
           count("Groups", "group_count"),
           count("Lag", "lag", PHONE),
-        ],
+        ]),
       });
 
 /** @param {string} where @param {{ name: string, value: string, own: boolean }[]} current */
@@ -98,7 +104,8 @@ function changeSettings(where, current) {
         body: { settings: Object.fromEntries(changes) },
       };
     },
-    details: ({ settings }) => settings?.map((s) => `${s.name}: ${s.old_value} → ${s.new_value}`),
+    details: ({ settings }) =>
+      settings?.map((/** @type {Row} */ s) => `${s.name}: ${s.old_value} → ${s.new_value}`),
     done: () => "Settings saved.",
   });
 }
@@ -120,21 +127,24 @@ const addPartitions = (where, current) =>
       },
     ],
     "Add",
-    async (v) => {
+    async (/** @type {Values} */ v) => {
       await post(`${where}/partitions`, v);
       return `The topic has ${v.partitions} partitions.`;
     },
   );
 
+/** @param {Context} ctx @param {string} vhost @param {string} name */
 function topic(ctx, vhost, name) {
   const where = TOPICS + path(vhost, name),
     body = h("div", { class: "grid" }),
     actions = buttonRow();
+  /** @type {Row} */
   let t;
+  /** @param {AbortSignal} signal */
   const refresh = async (signal) => {
     t = await get(where, {}, signal);
     const groups = await groupsOf(vhost, { topic: name }, signal);
-    const shown = t.settings.filter((s) => s.own || isMain(s));
+    const shown = t.settings.filter((/** @type {Row} */ s) => s.own || isMain(s));
     fill(
       actions,
       shown.length > 0 && button("Change settings", () => changeSettings(where, t.settings)),
@@ -158,7 +168,7 @@ function topic(ctx, vhost, name) {
         "Partitions",
         table(
           "Partitions",
-          [
+          /** @satisfies {Column[]} */ ([
             count("Partition", "partition"),
             {
               title: "Stream",
@@ -170,7 +180,7 @@ function topic(ctx, vhost, name) {
             count("End", "end_offset", OPTIONAL),
             count("Stored", "messages"),
             size("Size", "message_bytes", OPTIONAL),
-          ],
+          ]),
           t.partitions,
           "No partitions are visible.",
         ),
@@ -178,7 +188,11 @@ function topic(ctx, vhost, name) {
       shown.length > 0 &&
         card(
           "Settings",
-          h("div", { class: "settings" }, settingFacts(shown.map((s) => [s.name, s.value]))),
+          h(
+            "div",
+            { class: "settings" },
+            settingFacts(shown.map((/** @type {Row} */ s) => [s.name, s.value])),
+          ),
         ),
     );
   };
@@ -193,7 +207,11 @@ function topic(ctx, vhost, name) {
       body,
       card(
         "Search all partitions",
-        topicSearch(vhost, () => t.partitions.filter((p) => p.online).map((p) => p.stream)),
+        topicSearch(vhost, () =>
+          t.partitions
+            .filter((/** @type {Row} */ p) => p.online)
+            .map((/** @type {Row} */ p) => p.stream),
+        ),
       ),
     ],
   });

@@ -5,10 +5,15 @@ import { form, without } from "./form.js";
 import { KEY_FIELD, START_FIELD, fetchFull, startOf } from "./messages.js";
 import { SHOWN, messageRow, messageTable } from "./messagetable.js";
 
+/** @import { Row, Values } from "./types.js" */
+
 const PAGE = 50; // messages after which a search waits for "More"
 const PER_REQUEST = 10; // so that one partition does not fill the page
 
-/** @typedef {{ query: object, pending: { stream: string, cursor?: string }[], shown: number, scanned: number, stopped?: boolean }} Search */
+/**
+ * @typedef {{ query: object, pending: { stream: string, cursor?: string }[], shown: number,
+ *   scanned: number, stopped?: boolean }} Search
+ */
 
 /** @param {string} vhost @param {() => string[]} streams Returns the topic's current partitions. */
 export function topicSearch(vhost, streams) {
@@ -21,8 +26,9 @@ export function topicSearch(vhost, streams) {
 
   /** Reads one page of the next partition, which then goes to the back. @param {Search} search */
   async function step(search) {
-    const { stream, cursor } = search.pending.shift(),
+    const [{ stream, cursor }] = search.pending.splice(0, 1),
       where = `/queues${path(vhost, stream)}/messages`;
+    /** @param {string} text @param {string} kind */
     const report = (text, kind) =>
       search === current && problems.append(h("p", { class: kind }, `${stream}: ${text}`));
     const page = await get(where, { ...search.query, cursor }).catch(
@@ -35,12 +41,13 @@ export function topicSearch(vhost, streams) {
     search.scanned += page.scanned;
     search.shown += page.messages.length;
     out.firstChild.append(
-      ...page.messages.map((m, index) =>
+      ...page.messages.map((/** @type {Row} */ m, /** @type {number} */ index) =>
         messageRow(vhost, m, {
           index,
           partition: stream,
           source: { queue: stream },
-          fetchFull: () => fetchFull(where, search.query, index, m),
+          fetchFull: () =>
+            fetchFull(where, search.query, index, { sequence: m.sequence, state: m.state }),
         }),
       ),
     );
@@ -71,6 +78,7 @@ export function topicSearch(vhost, streams) {
     fill(more, search.pending.length > 0 && button("More", () => proceed(search)));
   }
 
+  /** @param {Values} v */
   const run = async (v) => {
     const query = {
       ...without(v),

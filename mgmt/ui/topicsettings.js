@@ -1,7 +1,10 @@
 // The settings in effect for a stream or super stream, under Kafka's names.
-import { get } from "./api.js";
+import { ApiError, get } from "./api.js";
 import { bytes, card, duration, facts, firstNames, h, note, plural } from "./dom.js";
 
+/** @import { Row } from "./types.js" */
+
+/** @type {Record<string, string>} */
 const SPECIAL = {
   "-1": "unlimited",
   "9223372036854775807": "unlimited",
@@ -12,7 +15,9 @@ const SPECIAL = {
 function readable(name, value) {
   if (Object.hasOwn(SPECIAL, value)) return SPECIAL[value];
   if (name.endsWith(".bytes")) return `${value} (${bytes(Number(value))})`;
-  return name.endsWith(".ms") && value >= 1000 ? `${value} (${duration(Number(value))})` : value;
+  return name.endsWith(".ms") && Number(value) >= 1000
+    ? `${value} (${duration(Number(value))})`
+    : value;
 }
 
 /** @param {string[][]} pairs */
@@ -30,7 +35,7 @@ export async function topicSettings(where, signal) {
         "These values are in effect, including policies and defaults.",
         variants.length > 1 && " They differ between the partitions.",
       ),
-      variants.map(({ streams, settings }) =>
+      variants.map((/** @type {Row} */ { streams, settings }) =>
         h(
           "div",
           { class: "settings" },
@@ -40,7 +45,7 @@ export async function topicSettings(where, signal) {
       ),
     );
   } catch (e) {
-    if (!e.status) throw e;
+    if (!(e instanceof ApiError)) throw e;
     return card("Topic settings", note(`The settings are not available: ${e.message}`));
   }
 }

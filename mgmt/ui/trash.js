@@ -1,5 +1,5 @@
 // The Trash page: removed messages and deleted objects.
-import { get, path } from "./api.js";
+import { get, messageOf, path } from "./api.js";
 import { OPTIONAL, actionColumn, size, text } from "./columns.js";
 import {
   anchor,
@@ -22,6 +22,8 @@ import { fetchFull } from "./messages.js";
 import { SHOWN, messageRow, messageTable } from "./messagetable.js";
 import { previewDialog } from "./preview.js";
 import { describeRestored, describeShortfall, keepTime, restore, trashRequest } from "./undo.js";
+
+/** @import { Column, Context, Row, Values } from "./types.js" */
 
 /** @typedef {import("./undo.js").Step} Step */
 
@@ -66,24 +68,26 @@ function browseDialog({ vhost, ...selection }) {
   const rows = messageTable(),
     status = h("p", { class: "quiet", "aria-live": "polite" }),
     more = buttonRow();
+  /** @param {string} [cursor] */
   const load = async (cursor) => {
     const query = { ...selection, cursor, count: 20, truncate: SHOWN };
     fill(more);
     try {
       const page = await get(where, query);
       rows.append(
-        ...page.messages.map((m, index) =>
+        ...page.messages.map((/** @type {Row} */ m, /** @type {number} */ index) =>
           messageRow(vhost, m, {
             index,
             open: false,
-            fetchFull: () => fetchFull(where, query, index, { sequence: m.sequence }),
+            fetchFull: () =>
+              fetchFull(where, query, index, { sequence: m.sequence, state: undefined }),
           }),
         ),
       );
       fill(status, `${num(rows.tBodies.length)} shown.`);
       fill(more, page.more && button("More", () => load(page.cursor)));
     } catch (e) {
-      fill(status, e.message);
+      fill(status, messageOf(e));
     }
   };
   dialog(`Removed from ${selection.source}`, () => [
@@ -112,6 +116,7 @@ const actions = (step, browsable) =>
     button("Remove…", () => emptyDialog(step), "small danger"),
   );
 
+/** @param {Row} e */
 const sourceCell = (e) => [
   e.source_deleted || e.vhost_deleted
     ? e.name
@@ -119,6 +124,7 @@ const sourceCell = (e) => [
   e.type !== "queue" && [" ", badge(e.type, "Type")],
 ];
 
+/** @param {Context} ctx */
 export function trash(ctx) {
   const note = h("p", { class: "note" }),
     list = h("div", {}),
@@ -129,6 +135,7 @@ export function trash(ctx) {
     { name: "since", label: "Removed since", type: "datetime-local", step: 1 },
     { name: "until", label: "Removed until", type: "datetime-local", step: 1 },
   ].map((f) => ({ ...f, value: ctx.query.get(f.name) ?? "" }));
+  /** @param {Values} values */
   const apply = (values) => {
     for (const [name, value] of Object.entries(values)) {
       if (value) ctx.query.set(name, value);
@@ -137,6 +144,7 @@ export function trash(ctx) {
     ctx.remember(ctx.query);
     ctx.refresh();
   };
+  /** @param {AbortSignal} signal */
   const refresh = async (signal) => {
     const filter = without(
       Object.fromEntries(
@@ -152,6 +160,7 @@ export function trash(ctx) {
       found.max_bytes === undefined
         ? ""
         : ` The trash uses ${bytes(found.bytes)} of ${bytes(found.max_bytes)}.`;
+    /** @param {Row} e */
     const stepOf = (e) => ({
       vhost: e.vhost,
       id: e.id,
@@ -159,6 +168,7 @@ export function trash(ctx) {
       source: e.name,
       held: e.type === "exchange",
     });
+    /** @param {Row} e */
     const actionsOf = (e) => {
       if (e.type === "vhost") return actions({ vhost: e.vhost, id: e.id }, false);
       return e.vhost_deleted
@@ -175,7 +185,7 @@ export function trash(ctx) {
       list,
       table(
         "Entries",
-        [
+        /** @satisfies {Column[]} */ ([
           { title: "ID", class: "optional", cell: (e) => String(e.id) },
           { title: "Source", class: "source", cell: sourceCell },
           text("Vhost", "vhost", OPTIONAL),
@@ -210,7 +220,7 @@ export function trash(ctx) {
             cell: (e) => duration(e.kept_until - Date.now()),
           },
           actionColumn(actionsOf),
-        ],
+        ]),
         entries,
         "No entries.",
       ),
@@ -218,7 +228,7 @@ export function trash(ctx) {
     const oneSource =
       filter.source &&
       entries.length > 1 &&
-      entries.every((e) => e.vhost === entries[0].vhost && !e.vhost_deleted);
+      entries.every((/** @type {Row} */ e) => e.vhost === entries[0].vhost && !e.vhost_deleted);
     foot.hidden = !oneSource && omitted === 0;
     fill(
       foot,

@@ -1,9 +1,16 @@
 // Restoring from the trash, and the offer to undo an action. See mgmt/api/trash.go.
-import { path, post } from "./api.js";
+import { messageOf, path, post } from "./api.js";
 import { anchor, button, buttonRow, duration, fill, h, num, plural, toast } from "./dom.js";
 
-/** @typedef {Record<string, any>} Step It has a vhost, and a source unless it stands for that vhost. */
-/** @typedef {{ possible: boolean, limits: string[], keep: number, steps?: Step[], steps_omitted?: number }} Undo */
+/** @import { Row } from "./types.js" */
+
+/**
+ * @typedef {Record<string, any>} Step It has a vhost, and a source unless it stands for that vhost.
+ */
+/**
+ * @typedef {{ possible: boolean, limits: string[], keep: number, steps?: Step[], steps_omitted?:
+ *   number }} Undo
+ */
 
 const BATCH = 5000; // messages per request
 const OFFERED = 60_000; // ms
@@ -21,24 +28,33 @@ export const describeUndo = ({ possible, limits, keep }) =>
     ...limits,
   ].join(" ");
 
-/** @param {"restore" | "empty"} verb @param {Step} step @param {object} [options] Not for a vhost. */
+/**
+ * @param {"restore" | "empty"} verb
+ * @param {Step} step
+ * @param {object} [options] Not for a vhost.
+ */
 export const trashRequest = (verb, { vhost, ...body }, options) =>
   body.source
     ? { method: "POST", where: `/trash${path(vhost, verb)}`, body: { ...body, ...options } }
     : { method: "POST", where: `/trash${path(vhost, `${verb}-vhost`)}`, body };
 
-/** Returns sentences about the objects of a restore. @param {any} restored @param {string} predicate */
+/**
+ * Returns sentences about the objects of a restore.
+ * @param {any} restored
+ * @param {string} predicate
+ */
 export function describeRestored(restored, predicate) {
   const { objects = [], notes = [] } = restored ?? {};
   return [
-    ...objects.slice(0, 3).map((o) => `The ${o.type} ${o.name} ${predicate}.`),
+    ...objects.slice(0, 3).map((/** @type {Row} */ o) => `The ${o.type} ${o.name} ${predicate}.`),
     objects.length > 3 && "There are more.",
     ...notes,
   ].filter(Boolean);
 }
 
 /**
- * Restores until progress leaves the page. It returns the result as text, and throws it if messages remain.
+ * Restores until progress leaves the page. It returns the result as text, and throws it if messages
+ * remain.
  * @param {Step[]} steps @param {HTMLElement} progress
  */
 export async function restore(steps, progress) {
@@ -47,7 +63,9 @@ export async function restore(steps, progress) {
   let done = 0;
   for (const step of steps) {
     try {
-      for (let last = { more: true }; last.more;) {
+      /** @type {Row} */
+      let last = { more: true };
+      while (last.more) {
         if (!progress.isConnected) throw new Error("The restore was stopped.");
         fill(progress, `${num(done)} restored…`);
         const { where, body } = trashRequest("restore", step, {
@@ -61,7 +79,7 @@ export async function restore(steps, progress) {
           problems.add(problem);
       }
     } catch (e) {
-      problems.add(e.message);
+      problems.add(messageOf(e));
     }
   }
   window.dispatchEvent(new Event("restored"));
@@ -81,8 +99,10 @@ export function reasonOf({ reason, explanation }, alternative) {
 }
 
 /**
- * Returns sentences about the messages that a restore has left in the trash, or has not found there.
- * @param {{ reason?: string, missing?: { reason: string } }} result @param {string} prefix It precedes the reason of a failure.
+ * Returns sentences about the messages that a restore has left in the trash, or has not found
+ * there.
+ * @param {{ reason?: string, missing?: { reason: string } }} result
+ * @param {string} prefix It precedes the reason of a failure.
  */
 export function describeShortfall(result, prefix) {
   const { reason, missing } = result;
@@ -104,13 +124,18 @@ function stepsOf(undos) {
   return [...steps.values()];
 }
 
-/** Shows the result of an action, with an Undo button if that is possible. @param {string} text @param {Undo[]} undos */
+/**
+ * Shows the result of an action, with an Undo button if that is possible.
+ * @param {string} text
+ * @param {Undo[]} undos
+ */
 export function offerUndo(text, undos) {
-  // An earlier offer would seem to belong to this removal. Removing one that is running would stop it.
+  // An earlier offer would seem to belong to this removal. Removing one that is running would
+  // stop it.
   if (undos.length > 0) document.querySelector(".toast.undo:not(:has(:disabled))")?.remove();
   if (!undos.some((u) => u.possible)) return toast(text);
   dispatchEvent(new Event("changed"));
-  const partial = undos.some((u) => u.steps_omitted > 0)
+  const partial = undos.some((u) => u.steps_omitted)
     ? ["Further queues are listed in the trash."]
     : [];
   const status = h(
@@ -127,7 +152,7 @@ export function offerUndo(text, undos) {
         toast(await restore(stepsOf(undos), status));
         el.remove();
       } catch (e) {
-        fill(status, e.message);
+        fill(status, messageOf(e));
         undo.disabled = false;
       }
     },
@@ -144,5 +169,5 @@ export function offerUndo(text, undos) {
     ),
   );
   const timer = setTimeout(() => el.remove(), OFFERED);
-  document.getElementById("toasts").append(el);
+  document.getElementById("toasts")?.append(el);
 }

@@ -7,6 +7,8 @@ import { pagedList } from "./list.js";
 import { previewDialog } from "./preview.js";
 import { createButton } from "./shovels.js";
 
+/** @import { Column, Context, Values } from "./types.js" */
+
 const UPSTREAM = "federation-upstream",
   MASK = "********";
 
@@ -19,7 +21,12 @@ const masked = (uri) => SECRETS.reduce((text, secret) => text.replace(secret, MA
 /** @param {string} uri */
 const address = (uri) => uri.replace(/\/\/.*@/, "//").replace(/[?#].*/, "");
 
-/** unmask restores the passwords in line i of the form. @param {string} line @param {number} i @param {string[]} stored */
+/**
+ * unmask restores the passwords in line i of the form.
+ * @param {string} line
+ * @param {number} i
+ * @param {string[]} stored
+ */
 function unmask(line, i, stored) {
   const unchanged = [stored[i], ...stored].find((uri) => uri && masked(uri) === line);
   if (unchanged) return unchanged;
@@ -45,7 +52,7 @@ const OTHER_KEYS = {
   placeholder: '{"max-hops": 2}',
 };
 
-/** @param {import("./shovels.js").Context} ctx */
+/** @param {Context} ctx */
 export const newUpstream = (ctx) =>
   createButton(
     ctx,
@@ -82,11 +89,11 @@ function edit({ vhost, name, value: { uri, ...keys } }) {
       { ...OTHER_KEYS, rows: 5, value: JSON.stringify(keys, null, 2) },
     ],
     "Save",
-    async ({ uris, more }) => {
+    async (/** @type {Values} */ { uris, more }) => {
       const list = uris
         .trim()
         .split(/\s*\n\s*/)
-        .map((line, i) => unmask(line, i, stored));
+        .map((/** @type {string} */ line, /** @type {number} */ i) => unmask(line, i, stored));
       const value = { ...more, uri: list.length > 1 || Array.isArray(uri) ? list : list[0] };
       await call("PUT", path("parameters", UPSTREAM, vhost, name), {
         body: { value },
@@ -100,7 +107,7 @@ function edit({ vhost, name, value: { uri, ...keys } }) {
 }
 
 /** The address bar holds the state of the list of links, so this list keeps its own.
- * @param {import("./shovels.js").Context} ctx */
+ * @param {Context} ctx */
 export const upstreamList = (ctx) =>
   pagedList(
     { ...ctx, query: new URLSearchParams("size=25"), remember() {} },
@@ -111,7 +118,7 @@ export const upstreamList = (ctx) =>
       empty: "No upstreams.",
       where: () => `/parameters/${UPSTREAM}${ctx.scope}`,
       query: { paginate: true },
-      columns: [
+      columns: /** @satisfies {Column[]} */ ([
         text("Name", "name", { class: "name" }),
         VHOST,
         {
@@ -129,7 +136,7 @@ export const upstreamList = (ctx) =>
               rowButton("Delete", u.name, () => remove(u)),
             ),
         },
-      ],
+      ]),
     },
   );
 

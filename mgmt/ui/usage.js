@@ -19,6 +19,8 @@ import {
 } from "./dom.js";
 import { amount, limitForm } from "./limits.js";
 
+/** @import { Column, Context, Row } from "./types.js" */
+
 const TOP = 100; // rows
 const EVERY = 10_000; // ms; a report visits every queue, connection and file
 const DISK = [
@@ -30,25 +32,29 @@ const DISK = [
   ["total_bytes", "Total", ""],
 ];
 
+/** @param {number} n @param {string} noun */
 const omitted = (n, noun) =>
   n > 0 &&
   note(
     `${plural(n, `other ${noun} is`, `other ${noun}s are`)} not shown. firemq ctl usage lists all.`,
   );
+/** @type {Column} */
 const reached = {
   title: "At limit",
   cell: (owner) =>
     badgeList(
       owner.limits
-        .filter((l) => l.reached)
-        .map((l) => badge(l.name, amount(l.name, l.max), "warn")),
+        .filter((/** @type {Row} */ l) => l.reached)
+        .map((/** @type {Row} */ l) => badge(l.name, amount(l.name, l.max), "warn")),
     ),
 };
 
+/** @param {Context} ctx */
 export const usage = (ctx) => (ctx.rest[0] ? ofVHost(ctx, ctx.rest[0]) : ofBroker());
 
 function ofBroker() {
   const body = h("div", { class: "grid" });
+  /** @param {AbortSignal} signal */
   const refresh = async (signal) => {
     const u = await get("/usage", { top: TOP }, signal);
     fill(
@@ -57,14 +63,15 @@ function ofBroker() {
         "Vhosts",
         table(
           "Vhosts",
-          [
+          /** @satisfies {Column[]} */ ([
             { title: "Vhost", class: "name", cell: (v) => anchor(v.name, "usage", v.name) },
             size("Stored", "stored_bytes"),
             {
               title: "Max bytes",
               num: true,
               class: "optional",
-              cell: (v) => bytes(v.limits.find((l) => l.name === "max-bytes")?.max),
+              cell: (v) =>
+                bytes(v.limits.find((/** @type {Row} */ l) => l.name === "max-bytes")?.max),
             },
             size("Disk", "disk_bytes", OPTIONAL),
             size("Trash", "trash_bytes", OPTIONAL),
@@ -74,7 +81,7 @@ function ofBroker() {
             count("Bindings", "bindings", OPTIONAL),
             count("Connections", "connections", OPTIONAL),
             reached,
-          ],
+          ]),
           u.vhosts,
           "You have no access to a vhost.",
         ),
@@ -85,11 +92,11 @@ function ofBroker() {
           "Data directory",
           table(
             "Data directory",
-            [
+            /** @satisfies {Column<string[]>[]} */ ([
               { title: "Part", cell: ([, title]) => title },
               { title: "Size", num: true, cell: ([field]) => bytes(u.disk[field]) },
               { title: "Description", class: "optional", cell: ([, , text]) => text },
-            ],
+            ]),
             DISK,
           ),
         ),
@@ -116,6 +123,7 @@ function ofBroker() {
   return { title: "Usage", every: EVERY, refresh, content: [heading(h("h1", {}, "Usage")), body] };
 }
 
+/** @param {Row} o */
 const states = (o) =>
   [
     ...Object.entries(o.stored_bytes_by_state).map(
@@ -126,12 +134,14 @@ const states = (o) =>
     .filter(Boolean)
     .join(", ");
 
+/** @param {string} vhost @param {Row} o */
 function objectName(vhost, o) {
   if (o.type === undefined) return o.name;
   if (o.type === "protocol_state") return "MQTT, Kafka and deduplication state";
   return anchor(o.name, o.type === "exchange" ? "exchanges" : "queues", vhost, o.name);
 }
 
+/** @type {Column[]} */
 const LIMIT_COLUMNS = [
   text("Name", "name"),
   { title: "Used", num: true, cell: (l) => (l.used === undefined ? "–" : amount(l.name, l.used)) },
@@ -148,11 +158,13 @@ const LIMIT_COLUMNS = [
   },
 ];
 
+/** @param {Context} ctx @param {string} name */
 function ofVHost(ctx, name) {
   const tiles = h("div", { class: "tiles" }),
     limits = h("div", {}),
     objects = h("div", {}),
     users = h("div", {});
+  /** @param {AbortSignal} signal */
   const refresh = async (signal) => {
     const v = await get(path("usage", name), { top: TOP }, signal);
     fill(
@@ -173,7 +185,7 @@ function ofVHost(ctx, name) {
       objects,
       table(
         "Largest objects",
-        [
+        /** @satisfies {Column[]} */ ([
           { title: "Name", class: "name", cell: (o) => objectName(name, o) },
           { title: "Type", class: "optional", cell: (o) => o.type?.replace("_", " ") },
           count("Messages", "messages", OPTIONAL),
@@ -181,7 +193,7 @@ function ofVHost(ctx, name) {
           size("Disk", "disk_bytes", OPTIONAL),
           size("Memory", "memory_bytes", OPTIONAL),
           { title: "States", class: "optional", cell: states },
-        ],
+        ]),
         [...v.objects, ...rest],
         "This vhost stores no messages.",
       ),
