@@ -3,7 +3,7 @@
 STATICCHECK = v0.8.2
 PLATFORMS   = linux/amd64 linux/arm64 darwin/amd64 darwin/arm64 windows/amd64 windows/arm64
 
-.PHONY: lint lint-deps check fmt staticcheck rust-lint vet vet-platforms tidy tidy-check generated generate
+.PHONY: lint lint-deps check fmt staticcheck rust-lint ui-format vet vet-platforms tidy tidy-check generated generate
 
 ## Start: Run the linters and type checkers of every language
 lint: lint-deps vet tidy-check
@@ -21,6 +21,11 @@ check: fmt vet staticcheck rust-lint test-more-race generated fuzz bench-allocs
 
 fmt:
 	@files=$$(gofmt -l $$(git ls-files --cached --others --exclude-standard '*.go')); test -z "$$files" || { echo "run gofmt -w on:"; echo "$$files"; exit 1; }
+
+## Build: Format the UI's files that "make lint" checks
+ui-format: .ci/lint/node_modules/.installed
+	ls mgmt/ui/*.js | grep -vxFf .ci/lint/exempt.txt | xargs grep -L '^// Code generated' | \
+		xargs .ci/lint/node_modules/.bin/prettier --write --log-level warn --config .ci/lint/prettier.json
 
 staticcheck: .cache/bin/staticcheck-$(STATICCHECK) $(GO_WORK)
 	$(WORKSPACE) $< work
