@@ -152,7 +152,7 @@ func (s *settings) measureRatios(ctx context.Context, names []string, override t
 		return nil, err
 	}
 	if s.builds["base"] == nil {
-		return nil, errors.New("the ratio cases need a base: run make bench-ratios, or set BASE to a commit")
+		return nil, errors.New("the ratio cases need a base: run make benchmark NAME=ratios, or set BASE to a commit")
 	}
 	var errs []error
 	for _, c := range cases {

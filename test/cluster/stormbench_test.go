@@ -185,7 +185,7 @@ func consume(socket net.Conn, queue string) (<-chan amqp.Delivery, error) {
 // BenchmarkStormCluster must run under taskset. The nodes and the busy loops inherit its core.
 func BenchmarkStormCluster(b *testing.B) {
 	if runtime.NumCPU() != 1 {
-		b.Skip(`needs a single core: run "make bench-storm"`)
+		b.Skip(`needs a single core: run "make benchmark NAME=storm"`)
 	}
 	// A fast core absorbs three loops even without admission control.
 	for _, busyLoops := range []int{3, 12} {

@@ -1,7 +1,7 @@
 //go:build linux
 
 // Package federationbench measures the rate and the memory of links between broker processes.
-// BENCHMARKS.md describes the method, and "make bench-federation" runs it.
+// BENCHMARKS.md describes the method, and "make benchmark NAME=federation" runs it.
 package federationbench
 
 import (

@@ -27,7 +27,7 @@ const flinkPartitions, flinkSubtasks = 2, 2
 // TestFlink runs Flink's exactly-once sink on brokers with the setting in the manual.
 func TestFlink(t *testing.T) {
 	if !*flink {
-		t.Skip("run make kafka-flink")
+		t.Skip("run make campaign NAME=kafka-flink")
 	}
 	manual := must.Get(os.ReadFile(filepath.Join(brokertest.Root(), "docs", "kafka-applications.md")))(t)
 	flags := strings.Fields(string(regexp.MustCompile(`(?s)## Flink.*?\$ firemq --kafka 9092 (.*?)\n`).FindSubmatch(manual)[1]))

@@ -21,7 +21,7 @@ var mirror = flag.Bool("mirror", false, "run MirrorMaker 2, which takes minutes"
 // TestMirrorMaker migrates from Kafka with the settings in the manual.
 func TestMirrorMaker(t *testing.T) {
 	if !*mirror {
-		t.Skip("run make kafka-mirror")
+		t.Skip("run make campaign NAME=kafka-mirror")
 	}
 	t.Run("Kafka", func(t *testing.T) { migrate(t, brokertest.StartKafka(t, quickJVM).Addr) })
 	t.Run("FireMQ", func(t *testing.T) { migrate(t, startFireMQ(t).Addr("kafka")) })

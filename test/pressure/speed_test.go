@@ -11,7 +11,7 @@ import (
 
 // These benchmarks run the scenario of the test with the same name and add its speed or
 // memory target.
-// Run them on an idle machine with "make pressure".
+// Run them on an idle machine with "make benchmark NAME=pressure".
 
 func reportDuration(b *testing.B, name string, got, limit time.Duration) {
 	b.Helper()

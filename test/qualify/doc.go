@@ -1,4 +1,4 @@
-// Package qualify is the campaign that qualifies a release; see "make qualify".
+// Package qualify is the campaign that qualifies a release; see "make campaign NAME=qualify".
 //
 // A cluster of three nodes and a downstream broker run on separate hosts and disks. The cluster has a
 // continuous backup in a simulated bucket (bucket_test.go), and offloads its streams. A further broker has

@@ -196,5 +196,5 @@ func (c *campaign) report() {
 	must.Succeed(c, os.WriteFile(filepath.Join(dir, "clients"), clients.Bytes(), 0o644))
 	must.Succeed(c, os.WriteFile(filepath.Join(dir, "timeline"), []byte(strings.Join(c.timeline, "\n")), 0o644))
 	c.Logf("timeline:\n%s", strings.Join(c.timeline[max(len(c.timeline)-100, 0):], "\n"))
-	c.Logf("failed with seed %d; the logs are in %s; replay with: make qualify SEED=%[1]d", c.seed, dir)
+	c.Logf("failed with seed %d; the logs are in %s; replay with: make campaign NAME=qualify SEED=%[1]d", c.seed, dir)
 }
