@@ -4,13 +4,24 @@ import { parseJSON } from "./json.js";
 
 const KEY = "firemq.login";
 
-class ApiError extends Error {
+export class ApiError extends Error {
+  value; // the decoded body
+  headers = new Headers();
+  /** @type {Explanation | undefined} */
+  explanation;
+
   constructor(status, error, reason) {
     super(typeof reason === "string" ? reason.trim() : reason === undefined ? `The broker returned HTTP ${status}.` : JSON.stringify(reason));
     this.status = status;
     this.error = error;
   }
 }
+
+/** @param {unknown} e @param {number[]} statuses @returns {e is ApiError} */
+export const hasStatus = (e, ...statuses) => e instanceof ApiError && statuses.includes(e.status);
+
+/** @param {unknown} e */
+export const messageOf = (e) => (e instanceof Error ? e.message : String(e));
 
 // Unreachable is a call that got no answer.
 export class Unreachable extends Error {}
@@ -90,9 +101,19 @@ let renew = async () => {};
 // watchExpiry sets the function that calls wait for when the session's token is about to expire.
 export const watchExpiry = (f) => (renew = f);
 
-// readable removes the HTML entities and Erlang binaries of RabbitMQ's validation errors.
-const readable = (reason) => (reason?.includes?.("Validation failed")
-  ? reason.replaceAll("&lt;", "<").replaceAll("&gt;", ">").replaceAll("&amp;", "&").replace(/<<(".*?")>>/g, "$1") : reason);
+/**
+ * An Explanation identifies the reason of an error or of a transfer's result. Without a text, the
+ * reason itself is fit for display.
+ * @typedef {{ cause: string, text?: string }} Explanation
+ */
+
+/** @param {Headers} headers @returns {Explanation | undefined} */
+function explanationOf(headers) {
+  const cause = headers.get("FireMQ-Cause");
+  if (cause === null) return undefined;
+  const plain = headers.get("FireMQ-Plain-Reason");
+  return { cause, text: plain === null ? undefined : decodeURIComponent(plain) };
+}
 
 // path makes "/queues/%2F/orders" of its parts. The default exchange has a name there.
 export const path = (...parts) => parts.map((p) => `/${encodeURIComponent(p)}`).join("");
@@ -115,6 +136,12 @@ export async function call(method, where, { query, body, headers, signal, raw, u
 }
 
 // send is call for any URL, without the session. Only a gateway or an authenticating proxy needs cookies.
+/**
+ * @param {string} method @param {string} url
+ * @param {{ body?: unknown, headers?: Record<string, string>, signal?: AbortSignal, raw?: boolean,
+ *   cookies?: boolean, undos?: import("./undo.js").Undo[] }} options
+ * @returns {Promise<any>}
+ */
 export async function send(method, url, { body, headers, signal, raw, cookies, undos }) {
   let answer;
   try {
@@ -138,11 +165,14 @@ export async function send(method, url, { body, headers, signal, raw, cookies, u
   } catch {
     value = { reason: text.slice(0, 500) };
   }
+  const explanation = explanationOf(answer.headers);
+  if (answer.ok && explanation) (value.transfer ?? value).explanation = explanation;
   if (answer.ok) return value;
-  const e = new ApiError(answer.status, value?.error, readable(value?.reason));
+  const e = new ApiError(answer.status, value?.error, explanation?.text ?? value?.reason);
+  e.explanation = explanation;
   e.value = value;
   e.headers = answer.headers;
-  if (answer.status === 401 && (value?.error === "not_authorized" || value?.reason === "Not management user")) onLogout(e);
+  if (answer.status === 401 && (value?.error === "not_authorized" || explanation?.cause === "no_management_access")) onLogout(e);
   throw e;
 }
 

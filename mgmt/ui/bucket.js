@@ -1,8 +1,10 @@
 // The state of continuous backup, on the overview.
-import { get } from "./api.js";
+import { get, hasStatus } from "./api.js";
 import { anchor, badge, bytes, card, date, duration, facts, h, num } from "./dom.js";
 
+/** @type {Record<string, string>} */
 const COLOURS = { writer: "good", guest: "critical", conflict: "critical" };
+/** @type {Record<string, string>} */
 const WARNINGS = {
   guest: "This broker is not backed up, because the prefix has another broker's restore points.",
   conflict: "Another broker has written to this prefix, so old restore points are not removed.",
@@ -14,7 +16,7 @@ export async function bucketStatus(signal) {
     const status = await get("/bucket", {}, signal);
     return status.state === "off" ? null : status;
   } catch (e) {
-    if (e.status === 404) return null; // the leader runs an earlier release
+    if (hasStatus(e, 404)) return null; // the leader runs an earlier release
     throw e;
   }
 }
@@ -32,8 +34,15 @@ export function bucketCard(b) {
     o.read_error && `The last cold read failed: ${o.read_error}`,
     o.lost_objects > 0 && `Lost objects of offloaded segments: ${num(o.lost_objects)}`,
   ].filter(Boolean);
-  return card("Continuous backup",
-    h("p", {}, b.error ? badge("failing", "State", "warn") : badge(b.state, "State", COLOURS[b.state]), " ", b.url),
+  return card(
+    "Continuous backup",
+    h(
+      "p",
+      {},
+      b.error ? badge("failing", "State", "warn") : badge(b.state, "State", COLOURS[b.state]),
+      " ",
+      b.url,
+    ),
     facts([
       ["Age", b.writer && duration(b.age_seconds * 1000)], // otherwise it is an estimate
       ["Interval", `${b.interval_seconds} s`],
@@ -47,5 +56,6 @@ export function bucketCard(b) {
       ["Cold reads", o.segments ? bytes(o.cold_read_bytes) : null],
     ]),
     problems.map((text) => h("p", {}, text)),
-    problems.length > 0 && h("p", {}, anchor("Show causes and fixes", "health")));
+    problems.length > 0 && h("p", {}, anchor("Show causes and fixes", "health")),
+  );
 }

@@ -1,14 +1,21 @@
 // The dialog of every action that can lose messages. It shows the broker's preview, and limits the
 // confirmed action to the loss that it showed.
-import { call } from "./api.js";
+import { call, hasStatus } from "./api.js";
 import { fill, h, plural } from "./dom.js";
 import { confirmation, dialog, form } from "./form.js";
 import { describeUndo, offerUndo } from "./undo.js";
 
-/** @typedef {Record<string, any>} Values */
+/** @import { Row, Values } from "./types.js" */
+
 /** @typedef {Record<string, any>} Preview See mgmt/api/preview.go. */
-/** @typedef {{ method: string, where: string, body?: any, query?: Values, headers?: Values, undos?: import("./undo.js").Undo[] }} Request */
-/** @typedef {(request: Request, shown: Preview, progress: HTMLElement, values: Values) => Promise<any>} Perform */
+/**
+ * @typedef {{ method: string, where: string, body?: any, query?: Values, headers?: Values, undos?:
+ *   import("./undo.js").Undo[] }} Request
+ */
+/**
+ * @typedef {(request: Request, shown: Preview, progress: HTMLElement, values: Values) =>
+ *   Promise<any>} Perform
+ */
 
 /**
  * @typedef {object} Action
@@ -16,13 +23,14 @@ import { describeUndo, offerUndo } from "./undo.js";
  * @property {string} [text]
  * @property {string} verb The label of the button that confirms.
  * @property {string} [kind] The class of that button.
- * @property {string} [typed] Text that the user must type first.
+ * @property {string | undefined} [typed] Text that the user must type first.
  * @property {boolean} [erases] The action can bypass the trash.
  * @property {object[]} [fields] Changing one discards the preview.
  * @property {object} [more] Further fields, as in a form.
  * @property {boolean} [edits] There is nothing to preview until a field has changed.
  * @property {(values: Values) => Request | Promise<Request>} request
- * @property {(preview: Preview, values: Values) => string[]} [details] Sentences to show before the effects.
+ * @property {(preview: Preview, values: Values) => string[]} [details] Sentences to show before the
+ *   effects.
  * @property {Perform} [perform] For an action that does not accept max-lost.
  * @property {(response: any, values: Values) => string | Promise<string>} done Returns the toast.
  */
@@ -32,21 +40,43 @@ async function fetchPreview({ method, where, body, query }, signal) {
   try {
     return await call(method, `/preview${where}`, { body, query, signal });
   } catch (e) {
-    const unsupported = [404, 405].includes(e.status) && !e.headers.has("FireMQ-Preview");
-    throw unsupported ? new Error("This broker does not support previews, so nothing was changed. Reload the page, or finish the upgrade.") : e;
+    const unsupported = hasStatus(e, 404, 405) && !e.headers.has("FireMQ-Preview");
+    throw unsupported
+      ? new Error(
+          "This broker does not support previews, so nothing was changed. Reload the page, or finish the upgrade.",
+        )
+      : e;
   }
 }
 
 /** @param {Preview} preview @param {string[]} details */
-function describe({ messages_lost: lost, messages_at_risk: atRisk, effects, effects_omitted: omitted, uncounted, undo, warnings }, details = []) {
+function describe(
+  {
+    messages_lost: lost,
+    messages_at_risk: atRisk,
+    effects,
+    effects_omitted: omitted,
+    uncounted,
+    undo,
+    warnings,
+  },
+  details = [],
+) {
   return [
     uncounted
       ? h("strong", { class: "problem" }, "An unknown number of messages can be lost.")
-      : h("strong", { class: lost > 0 && "problem" }, `${lost > 0 ? plural(lost, "message") : "No messages"} will be lost.`),
-    atRisk > 0 && h("p", { class: "problem" }, `${plural(atRisk, "more message")} can be lost later.`),
-    (warnings ?? []).map((text) => h("p", { class: "problem" }, text)),
+      : h(
+          "strong",
+          { class: lost > 0 && "problem" },
+          `${lost > 0 ? plural(lost, "message") : "No messages"} will be lost.`,
+        ),
+    atRisk > 0 &&
+      h("p", { class: "problem" }, `${plural(atRisk, "more message")} can be lost later.`),
+    (warnings ?? []).map((/** @type {string} */ text) => h("p", { class: "problem" }, text)),
     undo && h("p", {}, describeUndo(undo)),
-    [...details, ...(effects ?? []).map((e) => e.description)].map((text) => h("p", {}, text)),
+    [...details, ...(effects ?? []).map((/** @type {Row} */ e) => e.description)].map((text) =>
+      h("p", {}, text),
+    ),
     omitted > 0 && h("p", {}, `${plural(omitted, "more object is", "more objects are")} affected.`),
   ];
 }
@@ -54,10 +84,23 @@ function describe({ messages_lost: lost, messages_at_risk: atRisk, effects, effe
 /** @param {Action} action */
 export function previewDialog(action) {
   const fields = action.fields ?? [];
-  const effects = h("div", { class: "effects", role: "status", "aria-label": "Preview", tabindex: "0" });
+  const effects = h("div", {
+    class: "effects",
+    role: "status",
+    "aria-label": "Preview",
+    tabindex: "0",
+  });
   const unlimited = h("input", { type: "checkbox" });
-  const offer = h("label", { class: "inline", hidden: true }, unlimited, "Also accept the loss of messages that arrive after this preview");
-  const permanent = h("input", { type: "checkbox", onchange: () => (discard(), options.requestSubmit()) });
+  const offer = h(
+    "label",
+    { class: "inline", hidden: true },
+    unlimited,
+    "Also accept the loss of messages that arrive after this preview",
+  );
+  const permanent = h("input", {
+    type: "checkbox",
+    onchange: () => (discard(), options.requestSubmit()),
+  });
   const erasure = h("label", { class: "inline", hidden: true }, permanent, "Bypass the trash");
   /** @param {Values} values @returns {Promise<Request>} */
   const requestOf = async (values) => {
@@ -104,28 +147,50 @@ export function previewDialog(action) {
   };
 
   const run = async () => {
+    if (shown === undefined) return; // the button is disabled without a preview
     const { values, preview } = shown;
+    /** @type {import("./undo.js").Undo[]} */
     const undos = [];
     options.inert = erasure.inert = true;
     try {
-      const response = await (action.perform ?? guarded)({ ...await requestOf(values), undos }, preview, effects, values);
+      const response = await (action.perform ?? guarded)(
+        { ...(await requestOf(values)), undos },
+        preview,
+        effects,
+        values,
+      );
       offerUndo(await action.done(response, values), undos);
     } catch (e) {
       if (undos.some((u) => u.possible)) offerUndo("The action was done in part.", undos);
       discard(); // a part may have been done, so a second attempt needs a new preview
-      if (e.status !== 409 || action.perform) throw e;
+      if (!hasStatus(e, 409) || action.perform) throw e;
       await load(values);
       offer.hidden = false;
-      throw new Error("Nothing was changed, because more messages would be lost than were shown. Check the new preview and confirm again.", { cause: e });
+      throw new Error(
+        "Nothing was changed, because more messages would be lost than were shown. Check the new preview and confirm again.",
+        { cause: e },
+      );
     } finally {
       options.inert = erasure.inert = false;
     }
   };
 
-  const options = form(fields, [{ text: fields.length > 0 ? "Preview" : "Refresh preview", kind: "", run: load }], { label: "Options", more: action.more });
-  const enabled = () => shown !== undefined && shown.preview.queues?.done !== 0 && (shown.preview.transfer?.done !== 0 || shown.preview.transfer.restored !== undefined);
-  const confirm = confirmation({ ...action, run, enabled }, () => el.close());
-  const el = dialog(action.title, () => [action.text && h("p", {}, action.text), options, h("div", { class: "outcome" }, effects, erasure, offer), confirm]);
+  const options = form(
+    fields,
+    [{ text: fields.length > 0 ? "Preview" : "Refresh preview", kind: "", run: load }],
+    { label: "Options", more: action.more },
+  );
+  const enabled = () =>
+    shown !== undefined &&
+    shown.preview.queues?.done !== 0 &&
+    (shown.preview.transfer?.done !== 0 || shown.preview.transfer.restored !== undefined);
+  const confirm = confirmation({ ...action, typed: action.typed, run, enabled }, () => el.close());
+  const el = dialog(action.title, () => [
+    action.text && h("p", {}, action.text),
+    options,
+    h("div", { class: "outcome" }, effects, erasure, offer),
+    confirm,
+  ]);
   el.addEventListener("close", () => loading.abort());
   options.addEventListener("input", discard);
   if (!action.edits && options.checkValidity()) options.requestSubmit();
