@@ -232,6 +232,15 @@ func TestRollingUpgrade(t *testing.T) {
 	clusterID := newScene(t, c.Leader(t).Addr("kafka"), "none").clusterID()
 	_, err := c.Leader(t).API.Try("GET", "/api/kafka/acls", nil)
 	hadACLs := err == nil // since release 0.3.0
+	version := func() int {
+		var view struct {
+			Version int `json:"cluster_version"`
+		}
+		c[0].API.Get(t, "/api/cluster", &view)
+		return view.Version
+	}
+	// An upgrade raises the version to 9. A later release starts above that, because its trash is on.
+	upgraded := max(version(), 9)
 	var topics []string
 	// round verifies the topics of earlier leaders, and lets the current one create, grow and delete some.
 	round := func() {
@@ -265,9 +274,7 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 	}
 	s := newScene(t, c[0].Addr("kafka"), topics[1])
-	s.await("cluster version 9", true, func() any {
-		return strings.Contains(c[0].API.Call(t, "GET", "/api/cluster", ""), `"cluster_version":9`)
-	})
+	s.await("cluster version", upgraded, func() any { return version() })
 	if hadACLs {
 		wantACLRequests(t, c.Leader(t), "on data of a release with ACLs", nil)
 	} else {
