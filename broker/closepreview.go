@@ -160,7 +160,7 @@ func (r *Review) AddRevocations(b *Broker, mayCancel func(user, vhost, queue str
 				outlooks[e.VHost] = b.newOutlook(forecast.New(b.opt.Now()), e.VHost, new(routeChange))
 			}
 			q, _ := b.Queue(e.VHost, e.Name)
-			risk.AtRisk += outlooks[e.VHost].inflowOf(q).arriving
+			risk.AtRisk += outlooks[e.VHost].Arriving(forecastSource{q})
 			risk.Note("The new permissions can cancel its consumers, which deletes it and loses up to %s.", inventory.Messages(risk.AtRisk))
 		} else {
 			risk.Note("The new permissions can cancel its consumers, and it can then drop %s.", inventory.Messages(risk.AtRisk))
@@ -305,7 +305,7 @@ func (q *Queue) afterDeparture(d *departure) (e Effect, leaving int) {
 // addDeaths adds the fate of n messages that leave the queue, without reading them.
 func (q *Queue) addDeaths(f *forecast.Forecast, e *Effect, n, size int) {
 	s := q.settings.Load()
-	targets := q.b.newOutlook(f, q.vhost, new(routeChange)).reachOf(routeOf(s)).queues
+	targets := queuesOfSources(q.b.routesAfter(q.vhost, new(routeChange)).Targets(forecastSource{q}))
 	fitting := n
 	if len(targets) == 0 && !s.AtLeastOnce() {
 		fitting = 0

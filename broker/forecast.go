@@ -1,10 +1,13 @@
 package broker
 
 import (
+	"iter"
+
 	"github.com/firemq/firemq/broker/internal/forecast"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/dedup"
+	"github.com/firemq/firemq/route"
 )
 
 // forecastSource is the forecast.Source of a queue.
@@ -16,6 +19,14 @@ func forecastSources(queues []*Queue) []forecast.Source {
 		sources[i] = forecastSource{q}
 	}
 	return sources
+}
+
+func queuesOfSources(sources []forecast.Source) []*Queue {
+	queues := make([]*Queue, len(sources))
+	for i, source := range sources {
+		queues[i] = source.(forecastSource).Queue
+	}
+	return queues
 }
 
 func (q *Queue) isBounded(s *effective) bool { return forecast.Bounded(forecastSource{q}, s) }
@@ -32,7 +43,10 @@ func (q forecastSource) LockState() *queue.Queue {
 	return &q.sm
 }
 
-func (q forecastSource) UnlockState() { q.mu.Unlock() }
+func (q forecastSource) UnlockState()  { q.mu.Unlock() }
+func (q forecastSource) Deleted() bool { return q.deleted }
+
+func (q forecastSource) Topology() forecast.Topology { return forecastTopology{q.b, q.vhost} }
 
 func (q forecastSource) MessageAt(p queue.Place) *message.Message { return q.browser().MessageAt(p) }
 
@@ -43,10 +57,6 @@ func (q forecastSource) RouteDeadLetter(m *message.Message, reason queue.Reason,
 	return forecast.Route{Targets: forecastSources(route.queues), Letter: letter}, err
 }
 
-func (q forecastSource) QueuesBehind(exchange string) map[string]bool {
-	return new(routeChange).follow(q.b, q.vhost, routeThrough(exchange)).remaining
-}
-
 func (q forecastSource) StreamRoom(s *effective) forecast.StreamRoom {
 	settings, _ := q.stream.Preview(s.User, s.Operator)
 	return newStreamRoom(q.Queue, settings)
@@ -55,6 +65,30 @@ func (q forecastSource) StreamRoom(s *effective) forecast.StreamRoom {
 func (q forecastSource) PreviewRetention(s *effective) (lost int, startsCompaction bool) {
 	settings, lost := q.stream.Preview(s.User, s.Operator)
 	return lost, settings.Compacts && !q.stream.Settings().Compacts
+}
+
+// forecastTopology is the forecast.Topology of a vhost.
+type forecastTopology struct {
+	b     *Broker
+	vhost string
+}
+
+func (t forecastTopology) Queues() []forecast.Source  { return forecastSources(t.b.queuesOf(t.vhost)) }
+func (t forecastTopology) Holders() []forecast.Source { return forecastSources(t.b.holders(t.vhost)) }
+func (t forecastTopology) ExpiryDisabled() bool       { return t.b.ExpiryDisabled() }
+
+func (t forecastTopology) Queue(name string) (forecast.Source, bool) {
+	q, exists := t.b.Queue(t.vhost, name)
+	return forecastSource{q}, exists
+}
+
+func (t forecastTopology) Exchange(name string) forecast.Exchange {
+	x, _ := t.b.Exchange(t.vhost, name)
+	return forecast.Exchange{Direct: x.Type == route.Direct.String(), AutoDelete: x.AutoDelete, Alternate: x.Alternate}
+}
+
+func (t forecastTopology) Bindings(exchange string) iter.Seq[route.Binding] {
+	return t.b.ExplicitBindings(t.vhost, BindingFilter{Source: &exchange})
 }
 
 // addForecast ends a forecast, and adds its effects.

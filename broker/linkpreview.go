@@ -54,7 +54,7 @@ func (o *outlook) addLinks(r *Review) {
 		}
 		if x.Name != c.exchange && !c.endsVHost {
 			future.Exchanges = append(future.Exchanges, x)
-			future.Endangered[x.Name] = o.endangers(routeThrough(x.Name))
+			future.Endangered[x.Name] = o.Endangers(x.Name)
 		}
 	}
 	for _, link := range b.opt.LinkBacklogs(future) {
@@ -68,7 +68,7 @@ func (o *outlook) addLinks(r *Review) {
 		case link.Deleted:
 			e.Lost[inventory.InTransit] = link.Messages
 			e.Note("Its queue on upstream '%s' is deleted.", link.Upstream)
-		case len(o.reachOf(routeThrough(link.Exchange)).queues) == 0:
+		case !o.ReachesQueue(link.Exchange):
 			e.Lost[inventory.InTransit] = link.Messages
 			e.Note("No queue remains for its backlog on upstream '%s'.", link.Upstream)
 		default:
@@ -101,15 +101,4 @@ func (o *outlook) addShovels(r *Review) {
 			r.Add(e)
 		}
 	}
-}
-
-// endangers reports whether the action changes anything on the way of new messages.
-func (o *outlook) endangers(route deadLetterRoute) bool {
-	for q := range o.downstream(route, true) {
-		next := routeOf(o.settingsOf(q))
-		if o.f.EndangersArrivals(forecastSource{q}) || next != routeOf(q.settings.Load()) || o.reachOf(next).cut {
-			return true
-		}
-	}
-	return o.reachOf(route).cut
 }

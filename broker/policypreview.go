@@ -81,11 +81,9 @@ func (u *PolicyUpdate) previewExchanges(f *forecast.Forecast, r *Review, change 
 		}
 		pace.count()
 	}
-	for _, q := range u.b.holders(future.name) {
-		if e, affected := change.effectOn(q); affected {
-			e.Notes = append(e.Notes, effects[e.Name].Notes...)
-			effects[e.Name] = e
-		}
+	for _, e := range u.b.routesAfter(future.name, change).StrandedHolders() {
+		e.Notes = append(e.Notes, effects[e.Name].Notes...)
+		effects[e.Name] = e
 	}
 	for _, name := range slices.Sorted(maps.Keys(effects)) {
 		r.Add(effects[name])

@@ -169,19 +169,19 @@ func (u *PolicyUpdate) Apply() {
 		v.acls.table.TopologyChanged()
 		b.topo.policiesApplied(v)
 		b.federationChanged()
-		trimInTurn(v, shrinking, deadline)
+		b.trimInTurn(v, shrinking, deadline)
 	}
 }
 
 // trimInTurn applies the postponed limits to one queue after the other, as previewVHost does.
 // After the deadline, the remaining queues shrink concurrently.
-func trimInTurn(v *VHost, queues []*Queue, deadline time.Time) {
+func (b *Broker) trimInTurn(v *VHost, queues []*Queue, deadline time.Time) {
 	var p pacer
-	var chains trimChains
+	routes := b.routesAfter(v.name, new(routeChange))
 	for i, q := range queues {
 		q.applyPolicies(v)
 		if i < len(queues)-1 && q.settings.Load().DeadLetterExchange != nil {
-			chains.finish(q, deadline)
+			q.finishChain(routes, deadline)
 		}
 		p.count()
 	}

@@ -1,21 +1,19 @@
 package broker
 
-import "time"
+import (
+	"time"
+
+	"github.com/firemq/firemq/broker/internal/forecast"
+)
 
 // A dead letter can push further messages out of its target. A forecast follows that chain to its end,
 // so the next step of an action must not overtake it. The functions of this file wait for such chains.
 // They need no lock, and an event loop must not call them.
 
-// trimChains finds the chains for one policy change in one vhost.
-type trimChains struct {
-	routes routeChange // changes nothing, and caches the bindings
-	behind map[deadLetterRoute][]*Queue
-}
-
-// finish returns when the excess of q has reached its last queues, or at the deadline.
-func (c *trimChains) finish(q *Queue, deadline time.Time) {
+// finishChain returns when the excess of q has reached its last queues, or at the deadline.
+func (q *Queue) finishChain(routes *forecast.Routes, deadline time.Time) {
 	if time.Now().Before(deadline) && q.finishTrim(deadline, (*Queue).isForwarding) {
-		finishForwarding(c.relaysOf(q), deadline)
+		finishForwarding(queuesOfSources(routes.Relays(forecastSource{q})), deadline)
 	}
 }
 
@@ -46,42 +44,4 @@ func countArrivals(queues []*Queue) (sum uint64) {
 		q.mu.Unlock()
 	}
 	return sum
-}
-
-// relaysOf lists the queues that can dead-letter a message because of a dead letter of q.
-func (c *trimChains) relaysOf(q *Queue) (relays []*Queue) {
-	followed := map[deadLetterRoute]bool{}
-	for pending := []*Queue{q}; len(pending) > 0; pending = pending[1:] {
-		route := routeOf(pending[0].settings.Load())
-		if followed[route] {
-			continue
-		}
-		followed[route] = true
-		for _, target := range c.forwardersBehind(q, route) {
-			if target.deadLettersExcess() { // not cached, because a postponed limit changes it
-				relays = append(relays, target)
-				pending = append(pending, target)
-			}
-		}
-	}
-	return relays
-}
-
-// forwardersBehind lists the targets of a route in the vhost of q that have a dead-letter exchange.
-func (c *trimChains) forwardersBehind(q *Queue, route deadLetterRoute) []*Queue {
-	targets, known := c.behind[route]
-	if known {
-		return targets
-	}
-	for name := range c.routes.follow(q.b, q.vhost, route).remaining {
-		target, found := q.b.Queue(q.vhost, name)
-		if found && target.settings.Load().DeadLetterExchange != nil {
-			targets = append(targets, target)
-		}
-	}
-	if c.behind == nil {
-		c.behind = map[deadLetterRoute][]*Queue{}
-	}
-	c.behind[route] = targets
-	return targets
 }

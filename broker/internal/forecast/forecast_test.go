@@ -30,7 +30,9 @@ type fake struct {
 	sm       queue.Queue
 	bodies   map[queue.Place]string
 	room     *fakeRoom // makes it a stream
-	deaths   []string  // the body and the key of each message that it has routed
+	holds    int       // makes it the holder of an exchange
+	deleted  bool
+	deaths   []string // the body and the key of each message that it has routed
 }
 
 func newMessage(key, body string) *message.Message {
@@ -43,6 +45,9 @@ func (q *fake) Object() inventory.Object {
 	if q.room != nil {
 		return inventory.Object{Kind: inventory.Stream, Name: q.name}
 	}
+	if q.holds > 0 {
+		return inventory.Object{Kind: inventory.Exchange, Name: q.name}
+	}
 	return inventory.Object{Kind: inventory.Queue, Name: q.name}
 }
 
@@ -51,10 +56,15 @@ func (q *fake) AutoDelete() bool                         { return false }
 func (q *fake) Settings() *catalog.Effective             { return q.settings }
 func (q *fake) IsLimitedStream() bool                    { return q.room != nil }
 func (q *fake) LockState() *queue.Queue                  { return &q.sm }
+func (q *fake) Deleted() bool                            { return q.deleted }
 func (q *fake) UnlockState()                             {}
 func (q *fake) StreamRoom(*catalog.Effective) StreamRoom { return q.room }
 
-func (q *fake) Contents() inventory.Contents { return inventory.Contents{Messages: q.sm.Inventory()} }
+func (q *fake) Contents() inventory.Contents {
+	held := q.sm.Inventory()
+	held[inventory.Held] = q.holds
+	return inventory.Contents{Object: q.Object(), Messages: held}
+}
 
 func (q *fake) MessageAt(p queue.Place) *message.Message {
 	if q.bodies[p] == "?" { // unreadable
@@ -89,7 +99,10 @@ func (r *fakeRoom) Exceeded() bool { return *r < 0 }
 
 // settingsOf parses words such as "max=1 dlx=b".
 func settingsOf(words string) *catalog.Effective {
-	keys := map[string]string{"max": "max-length", "ttl": "message-ttl", "dlx": "dead-letter-exchange", "strategy": "dead-letter-strategy"}
+	keys := map[string]string{
+		"max": "max-length", "ttl": "message-ttl",
+		"dlx": "dead-letter-exchange", "key": "dead-letter-routing-key", "strategy": "dead-letter-strategy",
+	}
 	p := new(policy.Policy)
 	for word := range strings.FieldsSeq(words) {
 		key, text, _ := strings.Cut(word, "=")
@@ -114,6 +127,9 @@ func topology(text string) map[string]*fake {
 		for i, letter := range has.Str {
 			body := strings.Repeat(string(letter), max(int(size.Num), 1))
 			e := queue.Entry{Seq: uint64(i + 1), Pos: uint64(i + 1), Journaled: true, Size: uint32(len(body))}
+			if q.settings.Config.MessageTTL > 0 {
+				e.Expiry = 1 + q.settings.Config.MessageTTL
+			}
 			q.sm.Restore(e)
 			q.bodies[q.sm.PlaceOf(&e, false)] = body
 		}
@@ -121,6 +137,8 @@ func topology(text string) map[string]*fake {
 		if limit, ok := q.settings.User.Definition.Get("stream"); ok {
 			q.room = new(fakeRoom(limit.Num))
 		}
+		holds, _ := q.settings.User.Definition.Get("holds")
+		q.holds = int(holds.Num)
 		all[name] = q
 	}
 	return all

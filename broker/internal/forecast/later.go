@@ -25,16 +25,16 @@ func (f *Forecast) SettingsOf(q Source) *catalog.Effective {
 	return cmp.Or(f.settings[q], q.Settings())
 }
 
-// Outcome counts the messages that the action itself moves.
-type Outcome struct {
+// progress counts the messages that the action itself moves.
+type progress struct {
 	Added    int // they enter the queue, or it begins to retain them
 	Removed  int // ready messages that leave it
 	Retained int // retained dead letters whose fate the forecast has reported
 }
 
-// Outcome does not include the queue in the report.
-func (f *Forecast) Outcome(q Source) Outcome {
-	o := Outcome{Retained: f.unblocked[q]}
+// progressOf does not include the queue in the report.
+func (f *Forecast) progressOf(q Source) progress {
+	o := progress{Retained: f.unblocked[q]}
 	if p := f.queues[q]; p != nil {
 		o.Added = p.added + p.retained
 		o.Removed = p.added - p.growth
@@ -43,9 +43,9 @@ func (f *Forecast) Outcome(q Source) Outcome {
 	return o
 }
 
-// EndangersArrivals reports whether the action can make a queue lose messages when others arrive or
+// endangersArrivals reports whether the action can make a queue lose messages when others arrive or
 // become ready.
-func (f *Forecast) EndangersArrivals(q Source) bool {
+func (f *Forecast) endangersArrivals(q Source) bool {
 	p := f.queues[q]
 	return p != nil && (p.losesRoom() || p.expiresSooner())
 }
@@ -65,8 +65,8 @@ func (p *Queue) expiresSooner() bool {
 	return lowered(old.Config.MessageTTL, s.Config.MessageTTL) || lowered(old.Config.Expires, s.Config.Expires)
 }
 
-// ExpectArrivals reports the risk of EndangersArrivals, if up to n messages arrive from other objects.
-func (p *Queue) ExpectArrivals(n int) {
+// expectArrivals reports the risk of endangersArrivals, if up to n messages arrive from other objects.
+func (p *Queue) expectArrivals(n int) {
 	if p.expiresSooner() {
 		p.Warn(n, "Its new settings can remove up to %s that will arrive from other objects.")
 	}

@@ -138,7 +138,7 @@ func (f *Forecast) Feeds(q Source, s *catalog.Effective, target Source) bool {
 	}
 	x := inventory.Object{Kind: inventory.Exchange, VHost: q.Object().VHost, Name: *s.DeadLetterExchange}
 	if f.reached[x] == nil { // one walk serves all targets
-		f.reached[x] = q.QueuesBehind(x.Name)
+		f.reached[x] = NewRoutes(q.Topology(), Change{}).follow(routeThrough(x.Name)).remaining
 	}
 	return f.reached[x][target.Object().Name]
 }

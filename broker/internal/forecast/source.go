@@ -1,13 +1,33 @@
 package forecast
 
 import (
+	"iter"
+
 	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/internal/inventory"
 	"github.com/firemq/firemq/broker/internal/stats"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/dedup"
+	"github.com/firemq/firemq/route"
 )
+
+// Topology is one vhost, read-only. Each method takes and releases the locks that it needs.
+type Topology interface {
+	Queues() []Source  // including streams
+	Holders() []Source // of the exchanges that delay messages
+	Queue(name string) (_ Source, exists bool)
+	Exchange(name string) Exchange // zero if it does not exist
+	Bindings(exchange string) iter.Seq[route.Binding]
+	ExpiryDisabled() bool
+}
+
+// Exchange has the properties that decide where an exchange's messages can go.
+type Exchange struct {
+	Direct     bool // a binding matches only its own key
+	AutoDelete bool
+	Alternate  string
+}
 
 // Source is a queue, a stream, or the holder of an exchange's delayed messages. The values for one
 // queue must be equal, because they are keys of maps.
@@ -18,10 +38,14 @@ type Source interface {
 	AutoDelete() bool
 	Settings() *catalog.Effective
 	IsLimitedStream() bool
+	Topology() Topology
 
 	// LockState returns the state machine, which the forecast may read until UnlockState.
 	LockState() *queue.Queue
 	UnlockState()
+	Deleted() bool // only between LockState and UnlockState
+
+	// These take and release the lock.
 	Contents() inventory.Contents
 	Counts() stats.QueueCounts
 	// MessageAt returns a new reference to a ready message, or nil. It may read from disk.
@@ -30,8 +54,6 @@ type Source interface {
 	// RouteDeadLetter routes m with settings that have a dead-letter exchange. A deduplication
 	// exchange adds its key only to keys.
 	RouteDeadLetter(m *message.Message, reason queue.Reason, s *catalog.Effective, now int64, keys dedup.Trial) (Route, error)
-	// QueuesBehind returns the names of the queues that an exchange of the vhost reaches with any key.
-	QueuesBehind(exchange string) map[string]bool
 
 	// These describe a stream under other policies.
 	StreamRoom(*catalog.Effective) StreamRoom

@@ -1,33 +1,20 @@
-package broker
+package forecast
 
 import (
 	"runtime"
 	"slices"
 
-	"github.com/firemq/firemq/broker/internal/forecast"
 	"github.com/firemq/firemq/broker/internal/inventory"
 	"github.com/firemq/firemq/broker/queue"
 )
 
-// outlook extends a forecast, in which time stands still, to the messages of a vhost that timers will
+// Outlook extends a forecast, in which time stands still, to the messages of a vhost that timers will
 // pass to other queues. It reads no message and simulates no timer. A message is therefore lost only
-// if no route remains, and at risk if anything on its way changes. No lock is held for its methods.
-type outlook struct {
-	b      *Broker
-	vhost  string
-	change *routeChange
-	f      *forecast.Forecast
-
-	reached map[deadLetterRoute]reach // after the change
-	keyless map[string]bool           // the exchanges behind which the key does not matter
-	inflows map[*Queue]inflow         // nil until inflowOf needs it
-}
-
-// reach is the result of routeChange.follow.
-type reach struct {
-	route  deadLetterRoute // without its key, if that does not matter
-	cut    bool
-	queues []*Queue
+// if no route remains, and at risk if anything on its way changes.
+type Outlook struct {
+	*Routes
+	f       *Forecast
+	inflows map[Source]inflow // nil until inflowOf needs it
 }
 
 // inflow has upper bounds for the messages that timers will bring to a queue.
@@ -36,64 +23,53 @@ type inflow struct {
 	passing  int // the part that the queue can dead-letter in turn
 }
 
-func (b *Broker) newOutlook(f *forecast.Forecast, vhost string, change *routeChange) *outlook {
-	return &outlook{b: b, vhost: vhost, change: change, f: f, reached: map[deadLetterRoute]reach{}, keyless: map[string]bool{}}
-}
+// Outlook returns the outlook for the vhost of the routes.
+func (f *Forecast) Outlook(r *Routes) *Outlook { return &Outlook{Routes: r, f: f} }
 
-// addTo adds the effects on queues to the forecast, which must have all others, and those on
-// federation links to r.
-func (o *outlook) addTo(r *Review) {
-	today := o.b.newOutlook(forecast.New(o.b.opt.Now()), o.vhost, new(routeChange))
-	var pace pacer
-	for _, q := range o.b.queuesOf(o.vhost) {
-		pace.count()
-		if o.change.deletes(q.name) {
+// queuesPerYield is the number of queues after which AddEffects lets event loops run.
+const queuesPerYield = 256
+
+// AddEffects adds the later effects on queues to the forecast, which must have all others.
+func (o *Outlook) AddEffects() {
+	today := NewRoutes(o.topology, Change{})
+	for i, q := range o.topology.Queues() {
+		if (i+1)%queuesPerYield == 0 {
+			runtime.Gosched()
+		}
+		if o.deletes(q.Object().Name) {
 			continue
 		}
 		o.checkRoute(q, today)
-		if source := (forecastSource{q}); o.f.EndangersArrivals(source) {
-			o.f.Of(source).ExpectArrivals(o.inflowOf(q).arriving)
+		if o.f.endangersArrivals(q) {
+			o.f.Of(q).expectArrivals(o.Arriving(q))
 		}
 	}
-	o.addLinks(r)
-	o.addShovels(r)
 }
 
-func (o *outlook) settingsOf(q *Queue) *effective { return o.f.SettingsOf(forecastSource{q}) }
+// Arriving returns an upper bound for the messages that timers will bring to a queue.
+func (o *Outlook) Arriving(q Source) int { return o.inflowOf(q).arriving }
 
-// reachOf follows a route after the change. One walk serves all queues that share the route.
-func (o *outlook) reachOf(route deadLetterRoute) reach {
-	if route.hasKey && o.keyless[route.exchange] {
-		route = routeThrough(route.exchange)
-	}
-	found, known := o.reached[route]
-	if known {
-		return found
-	}
-	all := o.change.follow(o.b, o.vhost, route)
-	if route.hasKey && !all.keyMatters {
-		o.keyless[route.exchange] = true
-		route = routeThrough(route.exchange)
-	}
-	found = reach{route: route, cut: all.cut}
-	for name := range all.remaining {
-		if q, exists := o.b.Queue(o.vhost, name); exists {
-			found.queues = append(found.queues, q)
+// Endangers reports whether the action changes anything on the way of an exchange's new messages.
+func (o *Outlook) Endangers(exchange string) bool {
+	route := routeThrough(exchange)
+	for q := range o.downstream(route, true) {
+		next := routeOf(o.f.SettingsOf(q))
+		if o.f.endangersArrivals(q) || next != routeOf(q.Settings()) || o.reachOf(next).cut {
+			return true
 		}
 	}
-	o.reached[route] = found
-	return found
+	return o.reachOf(route).cut
 }
 
 // removes reports whether a message can leave the queue without a client.
-func (o *outlook) removes(q *Queue) bool {
-	s := o.settingsOf(q)
-	return q.isBounded(s) || q.isLimitedStream() || s.Config.MessageTTL != queue.None || s.Config.Expires != queue.None
+func (o *Outlook) removes(q Source) bool {
+	s := o.f.SettingsOf(q)
+	return Bounded(q, s) || q.IsLimitedStream() || s.Config.MessageTTL != queue.None || s.Config.Expires != queue.None
 }
 
 // checkRoute reports the messages that a queue will dead-letter, if their route changes.
-func (o *outlook) checkRoute(q *Queue, today *outlook) {
-	old, s := today.settingsOf(q), o.settingsOf(q)
+func (o *Outlook) checkRoute(q Source, today *Routes) {
+	old, s := q.Settings(), o.f.SettingsOf(q)
 	after := o.reachOf(routeOf(s))
 	if !after.cut && routeOf(old) == routeOf(s) && (s.AtLeastOnce() || !old.AtLeastOnce()) {
 		return
@@ -107,8 +83,8 @@ func (o *outlook) checkRoute(q *Queue, today *outlook) {
 	if expiring.Total()+others == 0 {
 		return
 	}
-	p := o.f.Of(forecastSource{q})
-	mayArrive := len(after.queues) > 0 || s.AtLeastOnce() || o.change.declares && s.DeadLetterExchange != nil
+	p := o.f.Of(q)
+	mayArrive := len(after.queues) > 0 || s.AtLeastOnce() || o.change.Declares && s.DeadLetterExchange != nil
 	if mayArrive {
 		others += expiring.Total()
 	} else if expiring.Total() > 0 {
@@ -119,13 +95,13 @@ func (o *outlook) checkRoute(q *Queue, today *outlook) {
 }
 
 // leaving counts the messages of a queue that will expire, and the others that timers can remove.
-func (o *outlook) leaving(q *Queue) (expiring Inventory, others int) {
+func (o *Outlook) leaving(q Source) (expiring inventory.Inventory, others int) {
 	held := q.Contents().Messages
-	if q.role != roleQueue {
+	if q.Object().Kind != inventory.Queue {
 		return expiring, held[inventory.Held]
 	}
-	done := o.f.Outcome(forecastSource{q})
-	expiring = q.countExpiring()
+	done := o.f.progressOf(q)
+	expiring = o.countExpiring(q)
 	// The action may remove some of them at once, and the forecast has counted those.
 	expiring[inventory.Ready] = max(0, min(expiring[inventory.Ready], held[inventory.Ready]-done.Removed))
 	others = held[inventory.DeadLetters] + held[inventory.InTransit] - done.Retained
@@ -139,8 +115,8 @@ func (o *outlook) leaving(q *Queue) (expiring Inventory, others int) {
 const expiryPage = 1024
 
 // countExpiring must look at the entries, because a TTL can come from a publisher or a former policy.
-func (q *Queue) countExpiring() (n Inventory) {
-	if q.b.ExpiryDisabled() {
+func (o *Outlook) countExpiring(q Source) (n inventory.Inventory) {
+	if o.topology.ExpiryDisabled() {
 		return n
 	}
 	var page []queue.Entry
@@ -148,9 +124,9 @@ func (q *Queue) countExpiring() (n Inventory) {
 	for _, at := range []queue.Place{queue.Before(false), queue.Before(true)} {
 		for left, more := held, true; more && left > 0; left -= len(page) { // publishers could outrun the scan
 			page = page[:0]
-			q.mu.Lock()
-			more = !q.deleted && q.sm.Browse(&at, expiryPage, &page)
-			q.mu.Unlock()
+			sm := q.LockState()
+			more = !q.Deleted() && sm.Browse(&at, expiryPage, &page)
+			q.UnlockState()
 			for i := range page {
 				switch e := &page[i]; {
 				case e.Expiry == 0:
@@ -168,27 +144,28 @@ func (q *Queue) countExpiring() (n Inventory) {
 	return n
 }
 
-func (o *outlook) inflowOf(target *Queue) inflow {
+func (o *Outlook) inflowOf(target Source) inflow {
 	if o.inflows != nil {
 		return o.inflows[target]
 	}
 	waiting := map[deadLetterRoute]inflow{}
-	for _, q := range append(o.b.holders(o.vhost), o.b.queuesOf(o.vhost)...) {
-		route := o.reachOf(routeOf(o.settingsOf(q))).route
-		if !route.exists || o.change.deletes(q.name) {
+	for _, q := range append(o.topology.Holders(), o.topology.Queues()...) {
+		route := o.reachOf(routeOf(o.f.SettingsOf(q))).route
+		isHolder := q.Object().Kind == inventory.Exchange // it has the name of its exchange
+		if !route.exists || !isHolder && o.deletes(q.Object().Name) {
 			continue
 		}
 		expiring, others := o.leaving(q)
 		sum := waiting[route]
 		sum.arriving += expiring.Total() + others
-		if q.role == roleHolder { // unlike a dead letter, a held message keeps its own TTL
+		if isHolder { // unlike a dead letter, a held message keeps its own TTL
 			sum.passing += others
 		}
 		if sum.arriving > 0 {
 			waiting[route] = sum
 		}
 	}
-	o.inflows = map[*Queue]inflow{}
+	o.inflows = map[Source]inflow{}
 	for route, n := range waiting {
 		for q := range o.downstream(route, n.passing > 0) {
 			sum := o.inflows[q]
@@ -205,13 +182,13 @@ func (o *outlook) inflowOf(target *Queue) inflow {
 }
 
 // downstream returns the queues that the messages of a route can reach without a client.
-func (o *outlook) downstream(first deadLetterRoute, ownTTL bool) map[*Queue]bool {
-	queues := map[*Queue]bool{}
+func (o *Outlook) downstream(first deadLetterRoute, ownTTL bool) map[Source]bool {
+	queues := map[Source]bool{}
 	seen := map[deadLetterRoute]bool{first: true}
 	for pending := []deadLetterRoute{first}; len(pending) > 0; pending = pending[1:] {
 		for _, q := range o.reachOf(pending[0]).queues {
 			queues[q] = true
-			next := o.reachOf(routeOf(o.settingsOf(q))).route
+			next := o.reachOf(routeOf(o.f.SettingsOf(q))).route
 			if !seen[next] && (o.removes(q) || ownTTL && pending[0] == first) {
 				seen[next] = true
 				pending = append(pending, next)
