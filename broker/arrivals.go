@@ -2,9 +2,7 @@ package broker
 
 import (
 	"crypto/rand"
-	"fmt"
 	"slices"
-	"sort"
 
 	"github.com/firemq/firemq/broker/internal/forecast"
 	"github.com/firemq/firemq/broker/policy"
@@ -40,17 +38,18 @@ func (b *Broker) PreviewArrival(r *Review, a moves.Arrival, args table.Table) mo
 	if exists {
 		q.describeStorage(s, storage)
 	}
+	after := forecast.New(b.opt.Now())
+	after.Rerouted = r.update != nil // an import can add routes
 	redirected := f.DeadLetters && a.DeadLetterExchange != nil && *a.DeadLetterExchange != *s.DeadLetterExchange
-	// An import can add routes, so today's say nothing about the time after it.
-	if f.DeadLetters && (f.MessageTTL != queue.None || redirected) && r.update == nil {
-		routes := forecast.New(b.opt.Now())
+	if f.DeadLetters && (f.MessageTTL != queue.None || redirected) && !after.Rerouted {
 		f.DeadLetters = slices.ContainsFunc(b.queuesOf(a.VHost), func(target *Queue) bool {
-			return routes.Feeds(forecastSource{q}, s, forecastSource{target})
+			return after.Feeds(forecastSource{q}, s, forecastSource{target})
 		})
 	}
-	if q.isBounded(s) {
-		q.measureRoom(&s.Config, a, &f)
+	if !exists {
+		q.settings.Store(s)
 	}
+	after.Migrate(forecastSource{q}, s, a, &f)
 	return f
 }
 
@@ -77,38 +76,6 @@ func (b *Broker) futureVHost(name string, u *PolicyUpdate) *VHost {
 		}
 	}
 	return future
-}
-
-func (q *Queue) measureRoom(cfg *queue.Config, a moves.Arrival, f *moves.Forecast) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	later, laterBytes := q.readyLater(cfg)
-	f.NeedsBytes = a.Bytes == moves.None && cfg.MaxBytes != queue.None
-	f.Room = sort.Search(a.Messages, func(before int) bool {
-		n := before + 1
-		bytes := int64(float64(n) / float64(a.Messages) * float64(a.Bytes))
-		if f.NeedsBytes { // one message can take all the space
-			bytes = cfg.MaxBytes + int64(before)
-		}
-		return !q.sm.HasRoom(cfg, later+n, laterBytes+bytes)
-	})
-	byLength := *cfg
-	byLength.MaxBytes = queue.None
-	switch {
-	case !q.sm.HasRoom(&byLength, later+a.Messages, 0):
-		f.Limit = fmt.Sprint("max-length of ", cfg.MaxLength)
-	case f.Room < a.Messages:
-		f.Limit = fmt.Sprint("max-length-bytes of ", cfg.MaxBytes)
-	}
-}
-
-// readyLater counts the delayed messages that push others out when they are due. q.mu must be held.
-func (q *Queue) readyLater(cfg *queue.Config) (n int, bytes int64) {
-	if cfg.Overflow != queue.DropHead {
-		return 0, 0
-	}
-	retries, retryBytes := q.sm.Retries()
-	return q.sm.Delayed() - retries, q.sm.DelayedBytes() - retryBytes
 }
 
 // Tally returns the counts from which a migration learns what has become of its messages. The first

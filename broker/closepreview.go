@@ -7,48 +7,27 @@ import (
 
 	"github.com/firemq/firemq/broker/internal/forecast"
 	"github.com/firemq/firemq/broker/internal/inventory"
-	"github.com/firemq/firemq/broker/queue"
 )
 
 // Closing a connection requeues its deliveries, which can exceed a queue's limits, and deletes its
 // temporary queues. No lock is held for the functions of this file.
 
-// departure is what closing some connections does to one queue.
+// departure is a forecast.Departure with its causes.
 type departure struct {
-	consumers int
-	owned     bool     // the queue is exclusive to one of them
-	dying     int      // deliveries that have expired, or are at the delivery limit
-	expired   int      // the part of dying that has expired
-	sizes     []uint32 // of the other deliveries, oldest first
-	largest   int      // body size
-	expiring  int      // the part of sizes with a TTL
-
+	*forecast.Departure
 	users   []*Conn // the consumers' connections and the owner
 	holders []*Conn // the connections with a delivery that has not expired
 }
 
 type departureSet map[*Queue]*departure
 
-// closeEffect is the effect of a departure on its queue.
-type closeEffect struct {
-	Effect
-	*departure
-}
-
-// avoidable omits the expired deliveries from n removed messages. They leave whenever their consumer
-// does, so keeping the connection cannot save them.
-func (e *closeEffect) avoidable(n int) int { return max(n-e.expired, 0) }
-
-// guarded returns the number of messages at which a guard stops. A guard ignores temporary queues,
-// because their clients have asked for that lifetime.
-func (e *closeEffect) guarded(rule TransferGuard) int {
-	switch {
-	case e.Deleted:
-		return 0
-	case rule == GuardLimits:
-		return e.avoidable(e.Lost.Total() + e.DeadLettered)
+// guarded returns the number of messages at which a guard stops. A guard ignores the messages of
+// temporary queues, because their clients have asked for that lifetime.
+func (d *departure) guarded(rule TransferGuard) int {
+	if rule == GuardLimits {
+		return max(d.Removed, d.Lost)
 	}
-	return e.avoidable(e.Lost.Total())
+	return d.Lost
 }
 
 func departuresOf(conns []ConnRef) departureSet {
@@ -72,10 +51,14 @@ func (b *Broker) guardsClosing(allowDrops *bool) bool {
 // nil and the broker has Rules.GuardClosing.
 func (r *Review) AddClosing(b *Broker, conns []ConnRef, allowDrops *bool) (guarded int) {
 	deleted := map[string][]string{} // by vhost
-	for _, e := range departuresOf(conns).effects(b) {
-		r.Add(e.Effect)
-		r.Expired += min(e.expired, e.Lost.Total())
-		guarded += e.guarded(b.opt.TransferGuard)
+	all := departuresOf(conns)
+	closing := all.forecast(b)
+	r.Expired += closing.Expired
+	for _, d := range all {
+		guarded += d.guarded(b.opt.TransferGuard)
+	}
+	for _, e := range closing.Effects {
+		r.Add(e)
 		if e.Deleted {
 			deleted[e.VHost] = append(deleted[e.VHost], e.Name)
 		}
@@ -95,32 +78,34 @@ func (r *Review) AddClosing(b *Broker, conns []ConnRef, allowDrops *bool) (guard
 // judged. Closing them together passes the guard and MaxLost.
 func (r *Review) Closable(b *Broker, conns []ConnRef, allowDrops *bool) []ConnRef {
 	guards := b.guardsClosing(allowDrops)
-	refused := func(e *closeEffect) bool {
-		return guards && e.guarded(b.opt.TransferGuard) > 0 || r.MaxLost != nil && e.avoidable(e.Lost.Total()) > 0
+	refused := func(d *departure) bool {
+		return guards && d.guarded(b.opt.TransferGuard) > 0 || r.MaxLost != nil && d.Lost+d.Contents > 0
 	}
 	conns = b.withoutCauses(conns, refused)
 	rest := Review{MaxLost: r.MaxLost}
 	rest.AddClosing(b, conns, allowDrops)
 	if rest.Exceeded() { // deleting an empty queue strands the messages that are on their way to it
-		conns = b.withoutCauses(conns, func(e *closeEffect) bool { return e.Deleted || refused(e) })
+		conns = b.withoutCauses(conns, func(d *departure) bool { return d.Deletes || refused(d) })
 	}
 	return conns
 }
 
 // withoutCauses omits the connections that cause a refused effect.
-func (b *Broker) withoutCauses(conns []ConnRef, refused func(*closeEffect) bool) []ConnRef {
+func (b *Broker) withoutCauses(conns []ConnRef, refused func(*departure) bool) []ConnRef {
 	conns = slices.Clone(conns)
 	// A connection that stays can keep an auto-delete queue alive, where the deliveries of the others
 	// then overflow. The search therefore repeats, with fewer connections each time.
 	for {
 		staying := map[*Conn]bool{}
-		for _, e := range departuresOf(conns).effects(b) {
-			if !refused(&e) {
+		all := departuresOf(conns)
+		all.forecast(b)
+		for _, d := range all {
+			if !refused(d) {
 				continue
 			}
-			causes := e.holders
-			if e.Deleted {
-				causes = e.users
+			causes := d.holders
+			if d.Deletes {
+				causes = d.users
 			}
 			for _, c := range causes {
 				staying[c] = true
@@ -153,7 +138,7 @@ func (r *Review) AddRevocations(b *Broker, mayCancel func(user, vhost, queue str
 		}
 	}
 	outlooks := map[string]*outlook{} // by vhost
-	for _, e := range all.effects(b) {
+	for _, e := range all.forecast(b).Effects {
 		risk := Effect{Object: e.Object, AtRisk: e.Lost.Total() + e.AtRisk}
 		if e.Deleted {
 			if outlooks[e.VHost] == nil {
@@ -163,7 +148,7 @@ func (r *Review) AddRevocations(b *Broker, mayCancel func(user, vhost, queue str
 			risk.AtRisk += outlooks[e.VHost].Arriving(forecastSource{q})
 			risk.Note("The new permissions can cancel its consumers, which deletes it and loses up to %s.", inventory.Messages(risk.AtRisk))
 		} else {
-			risk.Note("The new permissions can cancel its consumers, and it can then drop %s.", inventory.Messages(risk.AtRisk))
+			risk.Note("The new permissions can cancel consumers, and it can then drop %s.", inventory.Messages(risk.AtRisk))
 		}
 		if risk.AtRisk > 0 {
 			r.Add(risk)
@@ -173,7 +158,7 @@ func (r *Review) AddRevocations(b *Broker, mayCancel func(user, vhost, queue str
 
 func (all departureSet) of(q *Queue) *departure {
 	if all[q] == nil {
-		all[q] = new(departure)
+		all[q] = &departure{Departure: forecast.NewDeparture(forecastSource{q}, q.b.ExpiryDisabled())}
 	}
 	return all[q]
 }
@@ -182,12 +167,12 @@ func (all departureSet) add(c *Conn) {
 	c.mu.Lock()
 	for k := range c.consumers {
 		d := all.of(k.q)
-		d.consumers++
+		d.Consumers++
 		d.users = append(d.users, c)
 	}
 	for q := range c.exclusive {
 		d := all.of(q)
-		d.owned = true
+		d.Owned = true
 		d.users = append(d.users, c)
 	}
 	channels := slices.Clone(c.channels)
@@ -210,122 +195,27 @@ func (ch *Channel) addDeliveriesTo(all departureSet) {
 		for i := first; i < end; i++ {
 			s := ch.unacked.At(i)
 			tag = s.Tag + 1
-			if s.Queue != nil && s.Queue.role == roleQueue {
-				all.of(s.Queue).requeue(ch.conn, s.Queue, &s.Entry, now)
+			if s.Queue == nil || s.Queue.role != roleQueue {
+				continue
+			}
+			d := all.of(s.Queue)
+			expired := d.Requeue(&s.Entry, ch, s.Tag, now)
+			if !expired && (len(d.holders) == 0 || d.holders[len(d.holders)-1] != ch.conn) {
+				d.holders = append(d.holders, ch.conn)
 			}
 		}
 		ch.peer.Unlock()
 	}
 }
 
-func (d *departure) requeue(holder *Conn, q *Queue, e *queue.Entry, now int64) {
-	cfg := &q.settings.Load().Config
-	d.largest = max(d.largest, int(e.Size))
-	expires := e.Expiry != 0 && !q.b.ExpiryDisabled()
-	if expires && e.Expiry <= now {
-		d.dying++
-		d.expired++
-		return
-	}
-	if len(d.holders) == 0 || d.holders[len(d.holders)-1] != holder {
-		d.holders = append(d.holders, holder)
-	}
-	if cfg.DeliveryLimit != queue.None && int64(e.Deliveries) >= cfg.DeliveryLimit {
-		d.dying++
-		return
-	}
-	d.sizes = append(d.sizes, e.Size)
-	if expires {
-		d.expiring++
-	}
-}
-
-// effects omits the queues on which the close has no effect.
-func (all departureSet) effects(b *Broker) (effects []closeEffect) {
-	f := forecast.New(b.opt.Now()) // has the room that dead letters take
+// forecast also sets the results in each departure.
+func (all departureSet) forecast(b *Broker) forecast.Closing {
+	var list []*forecast.Departure
 	byName := func(p, q *Queue) int { return cmp.Or(cmp.Compare(p.vhost, q.vhost), cmp.Compare(p.name, q.name)) }
 	for _, q := range slices.SortedFunc(maps.Keys(all), byName) {
-		e, leaving := q.afterDeparture(all[q])
-		if leaving > 0 {
-			q.addDeaths(f, &e, leaving, all[q].largest)
-		}
-		if e.Deleted || len(e.Notes) > 0 {
-			effects = append(effects, closeEffect{e, all[q]})
+		if q.role == roleQueue {
+			list = append(list, all[q].Departure)
 		}
 	}
-	return effects
-}
-
-// afterDeparture also returns the number of messages that the requeue pushes out.
-func (q *Queue) afterDeparture(d *departure) (e Effect, leaving int) {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.deleted || q.role != roleQueue {
-		return e, 0
-	}
-	unused := d.consumers > 0 && d.consumers >= q.consumers.Len()
-	if d.owned || unused && q.autoDelete {
-		return q.contents().Deletion(), 0
-	}
-	e.Object = q.object()
-	cfg := &q.settings.Load().Config
-	var bytes int64
-	for _, size := range d.sizes {
-		bytes += int64(size)
-	}
-	staying := d.sizes
-	for cfg.Overflow == queue.DropHead && len(staying) > 0 && !q.sm.HasRoom(cfg, len(staying), bytes) {
-		bytes -= int64(staying[0])
-		staying = staying[1:]
-	}
-	excess := len(d.sizes) - len(staying)
-	leaving = d.dying + excess
-	remaining := q.contents().Messages.Total() - leaving
-	note := func(n int, atRisk bool, format string) {
-		if n > 0 {
-			e.Note(format, inventory.Messages(n))
-		}
-		if atRisk {
-			e.AtRisk = max(e.AtRisk, n)
-		}
-	}
-	note(d.dying+len(d.sizes), false, "The close requeues %s.")
-	note(excess, false, "That exceeds its length limit by %s.")
-	note(d.dying, false, "The TTL or the delivery limit removes %s.")
-	note(min(d.expiring, len(staying)), true, "Up to %s can then expire.")
-	if excess > 0 && cfg.MaxBytes != queue.None {
-		note(remaining, true, "The limit is in bytes, so it can instead remove smaller ones of the other %s.")
-	}
-	if unused && cfg.Expires != queue.None {
-		note(remaining, true, "It expires with %s unless a client uses it again.")
-	}
-	return e, leaving
-}
-
-// addDeaths adds the fate of n messages that leave the queue, without reading them.
-func (q *Queue) addDeaths(f *forecast.Forecast, e *Effect, n, size int) {
-	s := q.settings.Load()
-	targets := queuesOfSources(q.b.routesAfter(q.vhost, new(routeChange)).Targets(forecastSource{q}))
-	fitting := n
-	if len(targets) == 0 && !s.AtLeastOnce() {
-		fitting = 0
-	}
-	for _, target := range targets {
-		p := f.Of(forecastSource{target})
-		for i := 0; i < fitting && p.Bounded(); i++ {
-			if target == q || !p.Fits(size) {
-				fitting = i
-			}
-			p.Add(size)
-		}
-	}
-	e.Lost[inventory.Unacked] = n - fitting
-	if len(targets) > 0 {
-		e.Uncertain = n - fitting
-	}
-	if fitting > 0 {
-		e.DeadLettered = fitting
-		e.AtRisk += fitting
-		e.Note("Its dead letters are at risk, because the preview does not follow each one.")
-	}
+	return forecast.Close(b.opt.Now(), list)
 }

@@ -19,12 +19,12 @@ func TestPreviewOfClosingAConnection(t *testing.T) {
 		"no limit":            {},
 		"length":              {q: QueueDeclare{Args: table.Table{limit}}, lost: 8, guarded: 8},
 		"guard off":           {q: QueueDeclare{Args: table.Table{limit}}, guard: GuardOff, lost: 8},
-		"bytes":               {q: QueueDeclare{Args: table.Table{number("x-max-length-bytes", 3)}}, lost: 7, atRisk: 3, guarded: 7},
+		"bytes":               {q: QueueDeclare{Args: table.Table{number("x-max-length-bytes", 3)}}, lost: 7, guarded: 7},
 		"reject-publish":      {q: QueueDeclare{Args: table.Table{limit, word("x-overflow", "reject-publish")}}},
 		"delivery limit":      {q: QueueDeclare{Args: table.Table{quorum, number("x-delivery-limit", 0)}}, lost: 10, guarded: 10},
-		"dead letters":        {q: QueueDeclare{Args: deadLetterTo("wide", limit)}, atRisk: 8},
-		"guard at each limit": {q: QueueDeclare{Args: deadLetterTo("wide", limit)}, guard: GuardLimits, atRisk: 8, guarded: 8},
-		"full target":         {q: QueueDeclare{Args: deadLetterTo("narrow", limit)}, lost: 6, atRisk: 2, guarded: 6},
+		"dead letters":        {q: QueueDeclare{Args: deadLetterTo("wide", limit)}},
+		"guard at each limit": {q: QueueDeclare{Args: deadLetterTo("wide", limit)}, guard: GuardLimits, guarded: 8},
+		"full target":         {q: QueueDeclare{Args: deadLetterTo("narrow", limit)}, lost: 6, guarded: 6},
 		"missing target":      {q: QueueDeclare{Args: deadLetterTo("missing", limit)}, lost: 8, guarded: 8},
 		"auto-delete":         {q: QueueDeclare{AutoDelete: true}, lost: 10},
 		"exclusive":           {q: QueueDeclare{Exclusive: true}, lost: 10},
@@ -158,5 +158,40 @@ func TestClosableOmitsOnlyTheCausesOfALoss(t *testing.T) {
 		if got := strings.Join(names, " "); got != c.want {
 			t.Errorf("got %q, want %q", got, c.want)
 		}
+	}
+}
+
+func BenchmarkPreviewOfClosing(b *testing.B) {
+	limit := func(n int64) table.Field { return number("x-max-length", n) }
+	for _, c := range []struct {
+		name        string
+		held, ready int
+		args        table.Table
+	}{
+		{"no limit", 100_000, 100_000, nil},
+		{"room", 100_000, 100_000, table.Table{limit(200_000)}},
+		{"drops", 100_000, 1000, table.Table{limit(1000)}},
+		{"dead letters", 100_000, 1000, deadLetterTo("wide", limit(1000))},
+		{"long queue", 100, 100_000, table.Table{limit(100_000)}},
+	} {
+		b.Run(c.name, func(b *testing.B) {
+			broker := memoryBroker(b, Options{})
+			hung := connect(b, broker)
+			hung.declare(QueueDeclare{Name: "wide"})
+			hung.declare(QueueDeclare{Name: "q", Args: c.args})
+			for range c.held {
+				hung.publish("", "q", "m")
+				_, e := hung.ch.Get("q", false, func(*Delivery, int) {})
+				hung.ok(e)
+				hung.end()
+			}
+			for range c.ready {
+				hung.publish("", "q", "m")
+			}
+			hung.end()
+			for b.Loop() {
+				new(Review).AddClosing(broker, []ConnRef{{hung.Conn}}, nil)
+			}
+		})
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/seeded"
 )
@@ -173,20 +172,16 @@ func TestSimulationOfPreviews(t *testing.T) {
 						n.ok(n.BindQueue(target, "after."+name, "", nil))
 					}
 				}
+				dropped := n.lostMessages(names) // by the preparation
 				preview := n.dryRun(action)
 				effects, _ := preview.Effects()
 				before := n.storedMessages()
 				n.ok(action(nil))
-				// The trash also has the letters that a queue has refused and passed on.
-				lost := n.lostMessages(names)
-				refused := n.refusedAndDeadLettered(names)
-				lost -= refused
-				exact := topology == "tree" && refused == 0
+				lost := n.lostMessages(names) - dropped
 				if topology == "chain" || topology == "cycle" { // no message is copied
-					lost = before - n.storedMessages()
-					exact = topology == "chain"
+					lost = max(lost, before-n.storedMessages())
 				}
-				exact = exact && !slices.ContainsFunc(effects, isUncertain)
+				exact := (topology == "tree" || topology == "chain") && !slices.ContainsFunc(effects, isUncertain)
 				if lost > preview.Lost || exact && lost != preview.Lost {
 					t.Errorf("%d messages are lost, but %d in the preview %v", lost, preview.Lost, effects)
 				}
@@ -197,28 +192,36 @@ func TestSimulationOfPreviews(t *testing.T) {
 
 func (n *testNode) storedMessages() (total int) {
 	for _, q := range n.b.Queues("/") {
-		total += q.Counts().Ready
-	}
-	return total
-}
-
-// refusedAndDeadLettered counts the messages that queues with reject-publish-dlx have refused.
-func (n *testNode) refusedAndDeadLettered(names []string) (total int) {
-	for _, name := range names {
-		q, _ := n.b.Queue("/", name)
-		q.mu.Lock()
-		if q.settings.Load().Config.Overflow == queue.RejectPublishDLX {
-			total += int(q.trimmed)
-		}
-		q.mu.Unlock()
+		total += q.Counts().Ready + q.Counts().Unacked
 	}
 	return total
 }
 
 func isUncertain(e Effect) bool { return e.Uncertain > 0 }
 
-// prepareOverflow declares full queues with unbound dead-letter exchanges. It returns a move or a
-// policy change that pushes messages out of the first one.
+// prepareClose returns the close of a client that holds messages of the queue "a", which is full again.
+func (n *testNode) prepareClose(r *rand.Rand) func(*Review) *Error {
+	n.declareNearlyFull(r, "a", "drop-head", 1+r.IntN(40), n.deadLetterToAll("after.a"))
+	hung := connect(n.t, n.b)
+	for range oneOf(r, 5, 40) {
+		words, _ := randomBodies(r, 1)
+		n.putPriorities("a", words)
+		_, e := hung.ch.Get("a", false, func(*Delivery, int) {})
+		n.ok(e)
+		hung.end()
+	}
+	return func(review *Review) *Error {
+		if review == nil {
+			hung.Close()
+			return nil
+		}
+		review.AddClosing(n.b, []ConnRef{{hung.Conn}}, nil)
+		return review.Approve()
+	}
+}
+
+// prepareOverflow declares full queues with unbound dead-letter exchanges. It returns a close, a move
+// or a policy change that pushes messages out of the first one.
 func (n *testNode) prepareOverflow(r *rand.Rand, names []string) func(*Review) *Error {
 	for _, name := range names[1:] {
 		overflow := "drop-head"
@@ -227,7 +230,10 @@ func (n *testNode) prepareOverflow(r *rand.Rand, names []string) func(*Review) *
 		}
 		n.declareNearlyFull(r, name, overflow, r.IntN(oneOf(r, 4, 4, 300)), n.deadLetterToAll("after."+name))
 	}
-	if r.IntN(2) == 0 {
+	switch r.IntN(3) {
+	case 0:
+		return n.prepareClose(r)
+	case 1:
 		n.classic("a", n.deadLetterToAll("after.a"))
 		words, _ := randomBodies(r, oneOf(r, 5, 40, 300))
 		n.putPriorities("a", words)

@@ -43,12 +43,17 @@ func (q forecastSource) LockState() *queue.Queue {
 	return &q.sm
 }
 
-func (q forecastSource) UnlockState()  { q.mu.Unlock() }
-func (q forecastSource) Deleted() bool { return q.deleted }
+func (q forecastSource) UnlockState()   { q.mu.Unlock() }
+func (q forecastSource) Consumers() int { return q.consumers.Len() }
+func (q forecastSource) Deleted() bool  { return q.deleted }
 
 func (q forecastSource) Topology() forecast.Topology { return forecastTopology{q.b, q.vhost} }
 
 func (q forecastSource) MessageAt(p queue.Place) *message.Message { return q.browser().MessageAt(p) }
+
+func (q forecastSource) Delivered(channel any, tag uint64) *message.Message {
+	return q.browser().Delivered(channel, tag)
+}
 
 func (q forecastSource) RouteDeadLetter(m *message.Message, reason queue.Reason, s *effective, now int64, keys dedup.Trial) (forecast.Route, error) {
 	d := deadItem{q: q.Queue, Dead: queue.Dead{Entry: queue.Entry{Msg: m}, Reason: reason}}

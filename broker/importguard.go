@@ -4,9 +4,8 @@ import (
 	"slices"
 
 	"github.com/firemq/firemq/broker/internal/commit"
+	"github.com/firemq/firemq/broker/internal/forecast"
 	"github.com/firemq/firemq/broker/message"
-	"github.com/firemq/firemq/broker/queue"
-	"github.com/firemq/firemq/internal/dedup"
 	"github.com/firemq/firemq/internal/moves"
 )
 
@@ -70,32 +69,13 @@ func (x *transfer) admitImport(t *turn, p *publish) *Error {
 
 // roomFor returns the arguments of admit for n more messages of one size.
 func (q *Queue) roomFor(n, size int) (hasRoom bool, displaced int) {
-	cfg := &q.settings.Load().Config
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	later, laterBytes := q.readyLater(cfg)
-	bytes := int64(n) * int64(size)
-	return q.sm.HasRoom(cfg, later+n, laterBytes+bytes), q.sm.Displaces(cfg, n, bytes)
+	return forecast.RoomFor(forecastSource{q}, n, size)
 }
 
-// forwardsExcess reports whether the message that m pushes out reaches queues that keep it. An event
-// loop cannot read that message from disk, so m stands in for it.
+// forwardsExcess is forecast.ForwardsExcess, with the dead letters that are still on their way.
 func (q *Queue) forwardsExcess(t *turn, m *message.Message) bool {
-	s := q.settings.Load()
-	if s.DeadLetterExchange == nil {
-		return false
-	}
-	d := deadItem{q: q, Dead: queue.Dead{Entry: queue.Entry{Msg: m}, Reason: queue.MaxLen}}
-	route, err := routeDeadLetter(&d, &s.Settings, t.now, dedup.Trial{})
 	q.mu.Lock()
 	underway := max(q.limbo, len(t.dead)) + q.sm.Delayed() // t.dead includes those of other queues
 	q.mu.Unlock()
-	mayDrop := func(target *Queue) bool {
-		if target.role != roleQueue {
-			return target.isLimitedStream()
-		}
-		hasRoom, displaced := target.roomFor(underway+1, len(m.Body()))
-		return !hasRoom || displaced > 0 || target.settings.Load().Config.MessageTTL == 0
-	}
-	return err == nil && len(route.queues) > 0 && !slices.ContainsFunc(route.queues, mayDrop)
+	return forecast.ForwardsExcess(forecastSource{q}, m, underway, t.now)
 }

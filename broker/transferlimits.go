@@ -52,8 +52,12 @@ func (x *transfer) admit(q *Queue, hasRoom bool, displaced int) *Error {
 			queueName(q.name, q.vhost), "Give it a dead-letter queue")
 	case x.mayOverflow && q.deadLettersExcess():
 	case x.guardsLosses() && q.deadLettersExcess() && (!hasRoom || cfg.MessageTTL == 0):
-		x.stopped[q] = refuse(ResourceError, "%s would drop messages, because its dead-letter queue is missing, full or part of a cycle"+fix,
-			queueName(q.name, q.vhost), "Raise its limits or those of that queue")
+		verb := "would"
+		if x.from == nil { // an import has only an upper bound
+			verb = "may"
+		}
+		x.stopped[q] = refuse(ResourceError, "%s %s drop messages, because its dead-letter queue is missing, full or part of a cycle"+fix,
+			queueName(q.name, q.vhost), verb, "Raise its limits or those of that queue")
 	case x.guardsLosses() && q.IsStream() && !hasRoom:
 		x.stopped[q] = refuse(ResourceError, "%s is a stream at its size limit, and would drop messages that this action has added"+fix,
 			queueName(q.name, q.vhost), "Repeating the action would drop them too. Raise the limit first")

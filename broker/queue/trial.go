@@ -75,9 +75,16 @@ const (
 )
 
 // Publish adds a message without a delay or an expiration of its own. It ignores limits that reject.
+//
+// With nil attributes, the message is a delivery of the original queue, and from.Place is its
+// Entry.Place. It returns as after a close, and the next Reconfigure applies the limits.
 func (t *Trial) Publish(a *message.Attributes, size int, from Source, dead func([]Dead)) {
 	pos := (uint64(from.Lineage)<<8|uint64(from.Place.Priority))<<rankBits | min(max(from.Place.Key, 1), 1<<rankBits-1)
 	e := Entry{Seq: t.q.nextSeq, Pos: pos, Journaled: true, Size: uint32(size)}
+	if a == nil {
+		t.requeue(e, from.Place)
+		return
+	}
 	if t.q.cfg.MessageTTL == 0 {
 		e.Expiry = t.now
 	}
@@ -88,6 +95,16 @@ func (t *Trial) Publish(a *message.Attributes, size int, from Source, dead func(
 		t.q.fit(e.Size, t.now, &out)
 	}
 	t.finish(&out, dead)
+}
+
+// requeue marks the entry as Redelivered, which tells SourceOf that it is not a copy.
+func (t *Trial) requeue(e Entry, at Place) {
+	e.Seq, e.Priority, e.Redelivered = at.Key, at.Priority, true
+	e.Priority = t.q.requeueLevel(&e, false)
+	if t.q.cfg.Grouped {
+		e.Group = NoKey
+	}
+	t.q.reinsert(&e)
 }
 
 // finish does the work of the queue's owner and its timer.
@@ -106,7 +123,7 @@ func (t *Trial) finish(out *Effects, dead func([]Dead)) {
 // SourceOf returns what Publish was given for an entry. An entry of the original queue has its place
 // there, and the lineage own.
 func (t *Trial) SourceOf(e *Entry, own uint16) Source {
-	if e.Seq < t.end {
+	if e.Seq < t.end && !e.Redelivered {
 		return Source{own, t.q.PlaceOf(e, false)}
 	}
 	return Source{uint16(e.Pos >> (rankBits + 8)), Place{Priority: uint8(e.Pos >> rankBits), Key: e.Pos & (1<<rankBits - 1)}}

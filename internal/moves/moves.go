@@ -101,6 +101,10 @@ type Forecast struct {
 	Rejects bool   `json:"rejects"` // the queue refuses those, and removes no message for them
 	Alarm   bool   `json:"alarm"`
 
+	// Lost is an upper bound for the messages that any queue loses, if the others arrive too. It is nil
+	// if all fit, if it is unknown, and from an earlier release.
+	Lost *int `json:"lost,omitempty"`
+
 	NeedsBytes   bool  `json:"needs_bytes"` // Room is too low, because Arrival.Bytes is None
 	MessageTTL   int64 `json:"message_ttl"` // ms or None, like the next
 	Expires      int64 `json:"expires"`

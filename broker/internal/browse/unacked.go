@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 )
 
@@ -69,6 +70,15 @@ func (b *Browser) firstDeliveries(after uint64, limit int, order func(a, b deliv
 	})
 	prune()
 	return list, more
+}
+
+// Delivered is MessageAt for the unacked message with a delivery tag.
+func (b *Browser) Delivered(channel any, tag uint64) *message.Message {
+	m, present := b.describeUnacked(delivery{channel: channel, tag: tag})
+	if present && m.Msg == nil {
+		b.load(&m)
+	}
+	return m.Msg
 }
 
 // describeUnacked reports false if the delivery has been settled.

@@ -1,11 +1,19 @@
-// Package forecast computes which messages new settings or new messages push out of queues, and follows
-// the dead letters to their targets.
+// Package forecast answers every "would this action lose messages?". It computes which messages a
+// policy, a transfer, a close, an import or a migration pushes out of queues, and follows the dead
+// letters to their targets.
 //
-// A forecast runs the queues' own code on copies, and changes nothing. It assumes that no consumer takes
-// a message meanwhile. A dead letter that it cannot follow counts as lost, and as uncertain.
+// Invariants:
 //
-// A forecast belongs to one goroutine, which must hold no lock. It locks one Source at a time, and only
-// for a bounded amount of work.
+//   - A forecast changes nothing. It reads a vhost through Topology and Source, and runs the queues'
+//     own code on copies.
+//   - It assumes that no consumer takes a message meanwhile. Its loss is then an upper bound for the
+//     messages that reach the trash. A dead letter that it cannot follow counts as lost, and as
+//     uncertain.
+//   - A message is at risk instead if its fate depends on clients, on timers, or on messages that a
+//     close has not examined.
+//   - A forecast belongs to one goroutine, which must hold no lock. It locks one Source at a time,
+//     and only for a bounded amount of work.
+//   - A Forecast can wait for the disk. An event loop may call only RoomFor and ForwardsExcess.
 package forecast
 
 import (
@@ -37,8 +45,12 @@ type Forecast struct {
 	order     []*Queue
 	reached   map[inventory.Object]map[string]bool // the queues behind an exchange; see Feeds
 
+	dropped     int   // messages that limits have lost so far, in all queues
 	step        int   // counts the trims that end before the next begins; see nextStep
 	letterBytes int64 // of the dead letters so far, with letterOverhead
+
+	deleted map[Source]bool   // by the action, so they accept no dead letter
+	samples map[uint16]sample // by lineage; nil unless the work is bounded; see sampling.go
 
 	returning []returningLetter
 	amplifies bool // a dead letter has had several targets, or a target that can make several of it
@@ -64,6 +76,9 @@ type Queue struct {
 	// emptying.
 	busy bool
 
+	copied, uncopied int        // see copyHead
+	departure        *Departure // nil unless the action requeues its deliveries
+
 	// These serve a guarded transfer.
 	untried      []arrival // messages that have found room while there is no trial
 	lossy        bool      // the queue has refused a message, because that would have lost one
@@ -80,6 +95,8 @@ type outcome struct {
 	retained    int // the part of DeadLettered that no target accepts yet
 	unfollowed  int // the part of DeadLettered that also takes a path with unknown effects
 	expiring    int // the part of added that can have a TTL of its own
+	unread      int // the part of DeadLettered whose route is that of a sample
+	unacked     int // deliveries among the messages that have left it
 	transient   int // the part of added that no longer survives a restart
 }
 
@@ -124,8 +141,14 @@ func (f *Forecast) Report(add func(inventory.Effect)) {
 		if p.room != nil && p.room.Exceeded() {
 			p.Note("The loss is an estimate, because a stream removes whole segments.")
 		}
+		if p.exceedsCopy() {
+			p.Warn(p.uncopied, "The preview has not examined %s, which the limit can remove instead.")
+		}
 		p.assumeWorstOrder()
 		p.Lost[inventory.DeadLetters] = max(p.Lost[inventory.DeadLetters], p.Displaces(0, 0))
+		p.Lost[inventory.Unacked] = min(p.unacked, p.Lost[inventory.Ready])
+		p.Lost[inventory.Ready] -= p.Lost[inventory.Unacked]
+		p.Warn(p.unread, "The preview has not read %s, and assumes the route of earlier dead letters.")
 		if p.added > 0 {
 			p.Note("It receives %s.", inventory.Messages(p.added))
 			p.noteLifetime()
@@ -139,21 +162,28 @@ func (p *Queue) startTrial() {
 	if p.trial != nil {
 		return
 	}
-	q := p.q
-	sm := q.LockState()
-	p.trial = sm.NewTrial(p.f.now)
-	p.arrivals.firstSeq = sm.NextSeq()
-	for p.trial.Copy(sm) {
-		q.UnlockState()
-		runtime.Gosched() // lets the queue's clients have the lock
-		sm = q.LockState()
-	}
-	q.UnlockState()
 	settings := p.settings
-	if p.f.untrimmed[q] {
+	if p.f.untrimmed[p.q] {
 		settings = settings.Untrimmed()
 	}
-	p.trial.Reconfigure(settings.Config, p.remove)
+	cfg := settings.Config
+	sm := p.q.LockState()
+	p.trial = sm.NewTrial(p.f.now)
+	p.arrivals.firstSeq = sm.NextSeq()
+	if p.f.samples != nil && sm.Len() > maxSampledLength {
+		p.copyHead(sm, &cfg)
+	}
+	for p.uncopied == 0 && p.trial.Copy(sm) {
+		p.q.UnlockState()
+		runtime.Gosched() // lets the queue's clients have the lock
+		sm = p.q.LockState()
+	}
+	p.q.UnlockState()
+	p.returnDeliveries()
+	p.trial.Reconfigure(cfg, p.remove)
+	if p.departure != nil {
+		p.departure.excess = p.arrivals.removed
+	}
 	for _, a := range p.untried {
 		p.trial.Publish(&a.attributes, a.size, a.from, p.remove)
 	}
@@ -201,19 +231,23 @@ func (p *Queue) force(m *message.Message, from queue.Source) {
 	p.Add(len(m.Body()))
 	fits := p.streamRoom().Take(m)
 	if !fits {
-		p.Lost[inventory.Stored]++
+		p.drop(inventory.Stored, 1)
 	}
 }
 
 // storeDeadLetter is force for a stream, whose limit also counts the x-death headers. Dead letters
 // arrive singly, so a guarded transfer must allow for a chunk for each.
-func (p *Queue) storeDeadLetter(route Route) {
-	letter := route.Letter()
-	defer letter.Release()
+func (p *Queue) storeDeadLetter(l *letter) {
+	if l.original == nil {
+		p.Add(l.size)
+		return
+	}
+	m := l.route.Letter()
+	defer m.Release()
 	if p.f.Guarded() {
 		p.streamRoom().TakeChunk()
 	}
-	p.force(letter, queue.Source{})
+	p.force(m, queue.Source{})
 }
 
 func (p *Queue) streamRoom() StreamRoom {
@@ -249,35 +283,53 @@ func (p *Queue) remove(batch []queue.Dead) {
 	}
 	for i := range batch {
 		p.arrivals.noteRemoval(&batch[i].Entry)
+		if batch[i].Entry.Redelivered {
+			p.unacked++
+		}
 		if !p.arrivals.emptied { // otherwise the message may still take its room
 			p.growth--
 			p.growthBytes -= int64(batch[i].Entry.Size)
 		}
 	}
 	if p.settings.DeadLetterExchange == nil {
-		p.Lost[inventory.Ready] += len(batch)
+		p.drop(inventory.Ready, len(batch))
 		return
 	}
-	p.busy = true
+	own := p.f.intern(lineage{root: p.q})
 	for i := range batch {
-		source := p.trial.SourceOf(&batch[i].Entry, p.f.intern(lineage{root: p.q}))
-		forwarded, certain := p.deadLetter(source, batch[i].Reason)
-		if forwarded || certain && p.settings.AtLeastOnce() { // which retains it until a target accepts it
-			p.DeadLettered++
-			if !forwarded {
-				p.retained++
-			}
-			if !certain {
-				p.unfollowed++
-			}
-			continue
-		}
-		p.Lost[inventory.Ready]++
-		if !certain {
-			p.Uncertain++
-		}
+		e := &batch[i].Entry
+		p.discard(p.trial.SourceOf(e, own), int(e.Size), batch[i].Reason)
 	}
+}
+
+func (p *Queue) drop(state inventory.State, n int) {
+	p.Lost[state] += n
+	p.f.dropped += n
+}
+
+// discard counts a message that has left the queue as dead-lettered or as lost.
+func (p *Queue) discard(source queue.Source, size int, reason queue.Reason) {
+	if p.settings.DeadLetterExchange == nil {
+		p.drop(inventory.Ready, 1)
+		return
+	}
+	p.busy = p.Bounded()
+	forwarded, certain := p.deadLetter(source, size, reason)
 	p.busy = false
+	if forwarded || certain && p.settings.AtLeastOnce() { // which retains it until a target accepts it
+		p.DeadLettered++
+		if !forwarded {
+			p.retained++
+		}
+		if !certain {
+			p.unfollowed++
+		}
+		return
+	}
+	p.drop(inventory.Ready, 1)
+	if !certain {
+		p.Uncertain++
+	}
 }
 
 // route returns the route of a dead letter, regardless of the forecast's earlier ones.
@@ -286,30 +338,22 @@ func (p *Queue) route(m *message.Message, reason queue.Reason) (Route, error) {
 }
 
 // deadLetter adds a message to the queues that its dead letter would reach.
-func (p *Queue) deadLetter(source queue.Source, reason queue.Reason) (forwarded, certain bool) {
+func (p *Queue) deadLetter(source queue.Source, size int, reason queue.Reason) (forwarded, certain bool) {
 	f := p.f
 	if f.Rerouted || time.Now().After(f.Deadline) {
 		return false, false
 	}
-	m := f.load(source)
-	if m == nil && f.latest != nil { // a consumer has taken it, so another message can die in its place
-		m = f.latest
-		m.Retain(1)
-	}
-	if m == nil {
+	l, found := p.letterOf(source, size, reason)
+	if !found {
 		return false, false
 	}
-	defer m.Release()
-	f.letterBytes += int64(len(m.Body())) + letterOverhead
-	source.Lineage = f.intern(lineage{parent: source.Lineage, via: p, reason: reason})
-	route, err := p.q.RouteDeadLetter(m, reason, p.settings, f.now, f.Keys)
-	if err != nil {
-		return false, false
+	if l.original != nil {
+		defer l.original.Release()
 	}
 	certain = true
-	f.amplifies = f.amplifies || len(route.Targets) > 1
+	f.amplifies = f.amplifies || len(l.route.Targets) > 1
 	var cyclic []*Queue
-	for _, q := range route.Targets {
+	for _, q := range l.route.Targets {
 		target := f.Of(q)
 		p.feedsBounded = p.feedsBounded || target.Bounded() || q.IsLimitedStream()
 		f.amplifies = f.amplifies || target.settings.Config.MaxBytes != queue.None || target.forwardsRefused()
@@ -320,37 +364,43 @@ func (p *Queue) deadLetter(source queue.Source, reason queue.Reason) (forwarded,
 				cyclic = append(cyclic, target)
 			}
 		case target.Kind == inventory.Stream:
-			target.noteArrival(p, m)
-			target.storeDeadLetter(route)
+			target.noteArrival(p, &l.attributes, l.size)
+			target.storeDeadLetter(&l)
 			forwarded = true
-		case target.offer(p, m, source, len(route.Targets)):
+		case target.offer(p, &l):
 			forwarded = true
 		case target.forwardsRefused():
 			certain = false
 		}
 	}
+	if l.original == nil && forwarded {
+		p.unread++
+	}
 	if cyclic != nil && !f.Guarded() && len(f.returning) < maxReturning {
-		f.returning = append(f.returning, returningLetter{p, source, cyclic, len(route.Targets), !forwarded})
+		returning := returningLetter{l, p, cyclic, !forwarded}
+		returning.original, returning.route.Letter = nil, nil
+		f.returning = append(f.returning, returning)
 	}
 	return forwarded, certain
 }
 
-// offer reports whether the queue accepts a dead letter that has that many targets, or passes it on
-// to a queue that does.
-func (p *Queue) offer(feeder *Queue, m *message.Message, source queue.Source, targets int) bool {
-	p.noteArrival(feeder, m)
-	if p.settings.Config.Overflow == queue.DropHead || p.HasRoom(len(m.Body())) {
-		p.Inspect(feeder.q, m, false)
-		p.force(m, source)
+// offer reports whether the queue accepts a dead letter. One that it refuses goes to the feeder's
+// trash, even if this queue passes a copy on.
+func (p *Queue) offer(feeder *Queue, l *letter) bool {
+	p.noteArrival(feeder, &l.attributes, l.size)
+	if p.settings.Config.Overflow == queue.DropHead || p.HasRoom(l.size) {
+		if LosesPersistence(feeder.q, p.q) && !l.durable {
+			p.transient++
+		}
+		p.enqueue(&l.attributes, l.size, l.source)
 		return true
 	}
-	p.arrivals.noteRefusal(targets)
+	p.arrivals.noteRefusal(len(l.route.Targets))
 	if p.forwardsRefused() && !p.f.Guarded() { // a guarded transfer stops here
 		p.busy = true
-		passedOn, _ := p.deadLetter(source, queue.MaxLen)
+		p.deadLetter(l.source, l.size, queue.MaxLen)
 		p.busy = false
 		p.forwardAllIfUnordered()
-		return passedOn
 	}
 	return false
 }

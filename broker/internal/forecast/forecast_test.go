@@ -32,6 +32,7 @@ type fake struct {
 	room     *fakeRoom // makes it a stream
 	holds    int       // makes it the holder of an exchange
 	deleted  bool
+	reads    int      // of deliveries
 	deaths   []string // the body and the key of each message that it has routed
 }
 
@@ -179,7 +180,7 @@ func TestDeadLetterChains(t *testing.T) {
 		{"TTL of 0", "a has=wxyz; b ttl=0 dlx=c; c", trim, "a forwards 3, b forwards 3"},
 		{"rejecting target", "a has=wxyz; b max=1 overflow=reject-publish", trim, "a forwards 1, a loses 2"},
 		{"one of two targets", "a has=wxyz; b max=0 overflow=reject-publish; c", "a max=1 dlx=b,c", "a forwards 3"},
-		{"rejected into an exchange", "a has=yz; b max=0 overflow=reject-publish-dlx dlx=c; c", trim, "a forwards 1"},
+		{"rejected into an exchange", "a has=yz; b max=0 overflow=reject-publish-dlx dlx=c; c", trim, "a loses 1, a may forward 1"},
 		{"at least once", "a has=yz; b ttl=0 overflow=reject-publish strategy=at-least-once dlx=c", trim, "a forwards 1, b forwards 1"},
 		{"cycle", "a has=wxyz; b max=1 dlx=a", trim, "a forwards 3, b loses 2, b may forward 2"},
 		{"stream", "a has=wxyz; b stream=2", trim, "a forwards 3, b loses 1"},

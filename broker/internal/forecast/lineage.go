@@ -1,6 +1,8 @@
 package forecast
 
 import (
+	"slices"
+
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 )
@@ -10,11 +12,16 @@ import (
 
 // lineage is a sequence of such steps. Its index in Forecast.lineages fits into a queue.Source.
 type lineage struct {
-	root   Source // has the original; nil unless this is the first step
+	root   origin // nil unless this is the first step
 	parent uint16
 	// via has dead-lettered the message. It is nil if the transfer has copied it.
 	via    *Queue
 	reason queue.Reason
+}
+
+// origin has the original messages of a lineage. MessageAt is that of Source.
+type origin interface {
+	MessageAt(queue.Place) *message.Message
 }
 
 // intern returns the index of a lineage, or 0 if there are too many. That index loads no message.
@@ -54,4 +61,53 @@ func (f *Forecast) load(s queue.Source) *message.Message {
 		return nil
 	}
 	return route.Letter()
+}
+
+// letter is a dead letter on its way to its targets.
+type letter struct {
+	sample
+	source   queue.Source
+	size     int
+	original *message.Message // has a reference; nil if the letter was not read
+}
+
+// sample is the part of a letter that depends on its message.
+type sample struct {
+	route      Route
+	attributes message.Attributes
+	durable    bool
+}
+
+// letterOf routes a message that dies in the queue.
+func (p *Queue) letterOf(source queue.Source, size int, reason queue.Reason) (l letter, found bool) {
+	f := p.f
+	l.source, l.size = source, size
+	l.source.Lineage = f.intern(lineage{parent: source.Lineage, via: p, reason: reason})
+	if f.samples != nil && f.letterBytes >= maxSampledBytes {
+		l.sample, found = f.samples[l.source.Lineage]
+		if found || l.source.Lineage == 0 {
+			return l, found
+		}
+	}
+	m := f.load(source)
+	if m == nil && f.latest != nil { // a consumer has taken it, so another message can die in its place
+		m = f.latest
+		m.Retain(1)
+		l.size = len(m.Body())
+	}
+	if m == nil {
+		return l, false
+	}
+	f.letterBytes += int64(l.size) + letterOverhead
+	route, err := p.q.RouteDeadLetter(m, reason, p.settings, f.now, f.Keys)
+	if err != nil {
+		m.Release()
+		return l, false
+	}
+	route.Targets = slices.DeleteFunc(route.Targets, func(q Source) bool { return f.deleted[q] })
+	l.sample, l.original = sample{route, m.Attributes, m.Durable()}, m
+	if f.samples != nil && l.source.Lineage != 0 {
+		f.samples[l.source.Lineage] = sample{Route{Targets: route.Targets}, l.attributes, l.durable}
+	}
+	return l, true
 }

@@ -49,7 +49,7 @@ func (f *Forecast) nextStep() {
 }
 
 // noteArrival records a message that reaches the queue. feeder is nil if a transfer adds it.
-func (p *Queue) noteArrival(feeder *Queue, m *message.Message) {
+func (p *Queue) noteArrival(feeder *Queue, m *message.Attributes, size int) {
 	cfg, o := &p.settings.Config, &p.arrivals
 	priority := -1
 	if m.HasPriority() && (cfg.Quorum || cfg.MaxPriority != queue.None) {
@@ -60,7 +60,7 @@ func (p *Queue) noteArrival(feeder *Queue, m *message.Message) {
 	o.unknown = o.unknown || merges || feeder != nil && feeder.arrivals.unknown
 	o.feeder, o.step, o.priority = feeder, p.f.step, priority
 	o.offered++
-	o.largest = max(o.largest, len(m.Body()))
+	o.largest = max(o.largest, size)
 }
 
 func (o *arrivalOrder) noteRemoval(e *queue.Entry) {
@@ -82,11 +82,10 @@ func (o *arrivalOrder) decidesRemovals() bool {
 	return o.unknown && (o.removedArrival || o.mixedPriorities && o.removed > 0)
 }
 
-// emptyTrial passes all messages of the trial to dead.
-func (p *Queue) emptyTrial(dead func([]queue.Dead)) {
-	cfg := p.settings.Config
+// empty passes all messages of a trial to dead.
+func empty(t *queue.Trial, cfg queue.Config, dead func([]queue.Dead)) {
 	cfg.Overflow, cfg.MaxLength = queue.DropHead, 0
-	p.trial.Reconfigure(cfg, dead)
+	t.Reconfigure(cfg, dead)
 }
 
 // forwardAllIfUnordered dead-letters every message of the trial if any of them could leave the queue.
@@ -96,18 +95,17 @@ func (p *Queue) forwardAllIfUnordered() {
 	displaces := o.decidesRemovals() && p.settings.DeadLetterExchange != nil && p.settings.Config.Overflow == queue.DropHead
 	if displaces || p.forwardsRefused() && p.unorderedRefusals() > 0 {
 		o.emptied = true
-		p.emptyTrial(p.remove)
+		empty(p.trial, p.settings.Config, p.remove)
 	}
 }
 
 // returningLetter is a dead letter whose targets were still removing messages, so it closes a
 // cycle.
 type returningLetter struct {
-	feeder  *Queue
-	source  queue.Source
-	cyclic  []*Queue
-	targets int  // including the others
-	lost    bool // no other target has accepted it, so its feeder counts it as lost and uncertain
+	letter // without its original
+	feeder *Queue
+	cyclic []*Queue
+	lost   bool // no other target has accepted it, so its feeder counts it as lost and uncertain
 }
 
 // maxReturning bounds the memory of Forecast.returning. Further letters remain lost and uncertain.
@@ -120,17 +118,12 @@ func (f *Forecast) followCycles() {
 		last := len(f.returning) - 1 // depth first, which bounds the list
 		letter := f.returning[last]
 		f.returning = f.returning[:last]
-		m := f.load(letter.source)
-		if m == nil {
-			continue
-		}
 		accepted := false
 		for _, target := range letter.cyclic {
 			target.arrivals.unknown = true
-			took := target.offer(letter.feeder, m, letter.source, letter.targets)
+			took := target.offer(letter.feeder, &letter.letter)
 			accepted = accepted || took
 		}
-		m.Release()
 		if p := letter.feeder; accepted && letter.lost && p.Uncertain > 0 {
 			p.Lost[inventory.Ready]--
 			p.Uncertain--
@@ -184,7 +177,7 @@ func (p *Queue) furtherDrops() int {
 	if o.mixedPriorities {
 		largest = max(largest, o.largestRemoved)
 	}
-	p.emptyTrial(func(batch []queue.Dead) {
+	empty(p.trial, p.settings.Config, func(batch []queue.Dead) {
 		kept += len(batch)
 		for i := range batch {
 			largest = max(largest, int(batch[i].Entry.Size))

@@ -32,7 +32,7 @@ func TestLettersThatCanCauseSeveralLossesAreFollowed(t *testing.T) {
 		{
 			"refused into a byte limit",
 			"a has=x size=3; b max=0 overflow=reject-publish-dlx dlx=c; c has=uvw max-length-bytes=3",
-			"a forwards 1, c loses 3",
+			"a loses 1, a may forward 1, c loses 3",
 		},
 		{
 			"cycle with a byte limit",

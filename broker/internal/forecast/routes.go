@@ -56,9 +56,6 @@ func (r *Routes) Relays(q Source) (relays []Source) {
 	return relays
 }
 
-// Targets lists the queues that the dead letters of q can reach.
-func (r *Routes) Targets(q Source) []Source { return r.reachOf(routeOf(q.Settings())).queues }
-
 // ReachesQueue reports whether the messages of an exchange can reach any queue.
 func (r *Routes) ReachesQueue(exchange string) bool {
 	return len(r.reachOf(routeThrough(exchange)).queues) > 0

@@ -43,13 +43,18 @@ type Source interface {
 	// LockState returns the state machine, which the forecast may read until UnlockState.
 	LockState() *queue.Queue
 	UnlockState()
-	Deleted() bool // only between LockState and UnlockState
+
+	// These need the lock.
+	Deleted() bool
+	Consumers() int
 
 	// These take and release the lock.
 	Contents() inventory.Contents
 	Counts() stats.QueueCounts
 	// MessageAt returns a new reference to a ready message, or nil. It may read from disk.
 	MessageAt(queue.Place) *message.Message
+	// Delivered is MessageAt for an unacknowledged message.
+	Delivered(channel any, tag uint64) *message.Message
 
 	// RouteDeadLetter routes m with settings that have a dead-letter exchange. A deduplication
 	// exchange adds its key only to keys.

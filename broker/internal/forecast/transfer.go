@@ -34,7 +34,7 @@ func (f *Forecast) Guarded() bool { return f.transfer.Guard != nil }
 func (p *Queue) AddWithDrops(m *message.Message, place queue.Place) int {
 	dropped := func() int { return p.Lost.Total() + p.DeadLettered + p.Displaces(0, 0) }
 	before := dropped()
-	p.noteArrival(nil, m)
+	p.noteArrival(nil, &m.Attributes, len(m.Body()))
 	p.force(m, p.f.sourceOf(place))
 	return dropped() - before
 }
@@ -97,7 +97,7 @@ func (f *Forecast) addToAll(m *message.Message, place queue.Place, to []*Queue) 
 		if p.Kind == inventory.Stream { // the transfer has charged its room
 			p.Add(len(m.Body()))
 		} else {
-			p.noteArrival(nil, m)
+			p.noteArrival(nil, &m.Attributes, len(m.Body()))
 			p.force(m, f.sourceOf(place))
 		}
 	}

@@ -1,0 +1,238 @@
+package forecast
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/firemq/firemq/broker/internal/inventory"
+	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/broker/queue"
+)
+
+// Departure is what closing some connections takes from one queue, and returns to it.
+type Departure struct {
+	Consumers int
+	Owned     bool // the queue is exclusive to one of the connections
+
+	// Close sets these. They omit expired deliveries, which leave whenever their consumer does.
+	Deletes  bool // the queue
+	Contents int  // messages of the deleted queue
+	Removed  int  // messages that the requeue removes from the queue
+	Lost     int  // messages that any queue loses in consequence
+
+	q        Source
+	cfg      *queue.Config
+	noExpiry bool
+
+	channels   []any
+	deliveries []delivery // omits those that cannot leave the queue
+	fates      [fates]int
+	bytes      int64 // of the deliveries that return
+	expiring   int   // deliveries that return with a TTL
+	excess     int   // messages that leave the queue for them
+	unused     bool  // no consumer remains
+}
+
+// delivery is an unacknowledged message, without a reference to it.
+type delivery struct {
+	tag, rank uint64
+	channel   int32 // an index of Departure.channels, which keeps pointers out of a long list
+	size      uint32
+	priority  uint8
+	fate      fate
+}
+
+// fate is what a requeue does with a delivery, before the length limits apply.
+type fate uint8
+
+const (
+	returns fate = iota
+	exceedsDeliveryLimit
+	hasExpired
+	fates
+)
+
+// NewDeparture returns an empty departure. It takes no lock, and neither does Requeue.
+func NewDeparture(q Source, expiryDisabled bool) *Departure {
+	return &Departure{q: q, cfg: &q.Settings().Config, noExpiry: expiryDisabled}
+}
+
+// Requeue adds a delivery. channel and tag are the arguments of Source.Delivered.
+func (d *Departure) Requeue(e *queue.Entry, channel any, tag uint64, now int64) (expired bool) {
+	expires := e.Expiry != 0 && !d.noExpiry
+	fate := returns
+	switch {
+	case expires && e.Expiry <= now:
+		fate = hasExpired
+	case d.cfg.DeliveryLimit != queue.None && int64(e.Deliveries) >= d.cfg.DeliveryLimit:
+		fate = exceedsDeliveryLimit
+	default:
+		d.bytes += int64(e.Size)
+		if expires {
+			d.expiring++
+		}
+	}
+	d.fates[fate]++
+	if fate != returns || d.cfg.Bounded() {
+		d.record(e, channel, tag, fate)
+	}
+	return fate == hasExpired
+}
+
+func (d *Departure) record(e *queue.Entry, channel any, tag uint64, fate fate) {
+	if len(d.channels) == 0 || d.channels[len(d.channels)-1] != channel {
+		d.channels = append(d.channels, channel)
+	}
+	if len(d.deliveries) == cap(d.deliveries) { // append would copy a long list much more often
+		d.deliveries = slices.Grow(d.deliveries, len(d.deliveries))
+	}
+	place := e.Place(false)
+	d.deliveries = append(d.deliveries, delivery{tag, place.Key, int32(len(d.channels) - 1), e.Size, place.Priority, fate})
+}
+
+// MessageAt implements origin. eachDelivery has sorted the deliveries by then.
+func (d *Departure) MessageAt(at queue.Place) *message.Message {
+	i, found := slices.BinarySearchFunc(d.deliveries, at.Key, func(x delivery, rank uint64) int { return cmp.Compare(x.rank, rank) })
+	if !found {
+		return nil
+	}
+	return d.q.Delivered(d.channels[d.deliveries[i].channel], d.deliveries[i].tag)
+}
+
+// Closing is the result of Close.
+type Closing struct {
+	Effects []inventory.Effect
+	Expired int // the part of their loss that is due to expired deliveries
+}
+
+// Close forecasts the close of connections, with the bounds of sampling.go.
+func Close(now int64, departures []*Departure) (c Closing) {
+	f := New(now)
+	f.samples, f.deleted = map[uint16]sample{}, map[Source]bool{}
+	// All deliveries take their room first, which is the worst order for a queue that rejects.
+	var requeued []*Queue
+	for _, d := range departures {
+		exists := d.inspect()
+		switch {
+		case d.Deletes:
+			e := d.q.Contents().Deletion()
+			expired := min(d.fates[hasExpired], e.Lost.Total())
+			d.Contents = e.Lost.Total() - expired
+			c.Expired += expired
+			c.Effects = append(c.Effects, e)
+			f.deleted[d.q] = true
+		case exists && (d.fates != [fates]int{} || d.unused):
+			p := f.Of(d.q)
+			p.expectDeliveries(d)
+			requeued = append(requeued, p)
+		}
+	}
+	var last *Departure
+	for _, p := range requeued {
+		d, before := p.departure, f.dropped
+		p.applyRequeue()
+		if d.Removed > 0 {
+			d.Lost = f.dropped - before
+			last = d
+		}
+	}
+	avoidable := f.dropped
+	for _, p := range requeued {
+		p.discardDeliveries(hasExpired, queue.Expired)
+		p.noteRequeue()
+	}
+	c.Expired += f.dropped - avoidable
+	further := -f.dropped
+	f.Report(func(e inventory.Effect) {
+		further += e.Lost.Total()
+		if len(e.Notes)+e.Lost.Total() > 0 {
+			c.Effects = append(c.Effects, e)
+		}
+	})
+	// The further loss of cycles and merging paths has no single cause, so any departure can carry it.
+	if last != nil {
+		last.Lost = max(last.Lost+further, 0)
+	} else {
+		c.Expired += further
+	}
+	return c
+}
+
+// inspect sets Deletes and unused.
+func (d *Departure) inspect() (exists bool) {
+	d.q.LockState()
+	defer d.q.UnlockState()
+	exists = !d.q.Deleted()
+	d.unused = d.Consumers > 0 && d.Consumers >= d.q.Consumers()
+	d.Deletes = exists && (d.Owned || d.unused && d.q.AutoDelete())
+	return exists
+}
+
+func (p *Queue) expectDeliveries(d *Departure) {
+	p.departure = d
+	p.growth += d.fates[returns]
+	p.growthBytes += d.bytes
+}
+
+// applyRequeue removes the messages above the delivery limit and the length limits.
+func (p *Queue) applyRequeue() {
+	d := p.departure
+	p.discardDeliveries(exceedsDeliveryLimit, queue.DeliveryLimit)
+	if d.fates[returns] > 0 && p.overflows() {
+		p.startTrial()
+		p.forwardAllIfUnordered()
+	}
+	d.Removed = d.fates[exceedsDeliveryLimit] + d.excess
+}
+
+// overflows reports whether the queue drops messages for its growth.
+func (p *Queue) overflows() bool {
+	sm := p.q.LockState()
+	defer p.q.UnlockState()
+	cfg := &p.settings.Config
+	return cfg.Overflow == queue.DropHead && !sm.HasRoom(cfg, p.growth, p.growthBytes)
+}
+
+// eachDelivery passes the deliveries with a fate to visit.
+func (p *Queue) eachDelivery(fate fate, visit func(source queue.Source, size int)) {
+	d := p.departure
+	if d == nil || d.fates[fate] == 0 {
+		return
+	}
+	slices.SortFunc(d.deliveries, func(a, b delivery) int { return cmp.Compare(a.rank, b.rank) })
+	id := p.f.intern(lineage{root: d})
+	for _, x := range d.deliveries {
+		if x.fate == fate {
+			visit(queue.Source{Lineage: id, Place: queue.Place{Priority: x.priority, Key: x.rank}}, int(x.size))
+		}
+	}
+}
+
+// returnDeliveries adds the requeued messages to a new trial.
+func (p *Queue) returnDeliveries() {
+	p.eachDelivery(returns, func(source queue.Source, size int) { p.trial.Publish(nil, size, source, nil) })
+}
+
+func (p *Queue) discardDeliveries(fate fate, reason queue.Reason) {
+	p.eachDelivery(fate, func(source queue.Source, size int) {
+		p.unacked++
+		p.discard(source, size, reason)
+	})
+}
+
+func (p *Queue) noteRequeue() {
+	d := p.departure
+	dying := d.fates[exceedsDeliveryLimit] + d.fates[hasExpired]
+	note := func(n int, format string) {
+		if n > 0 {
+			p.Note(format, inventory.Messages(n))
+		}
+	}
+	note(dying+d.fates[returns], "The close requeues %s.")
+	note(d.excess, "That exceeds its length limit by %s.")
+	note(dying, "The TTL or the delivery limit removes %s.")
+	p.Warn(min(d.expiring, d.fates[returns]+dying-p.unacked), "Up to %s can then expire.")
+	if d.unused && d.cfg.Expires != queue.None {
+		p.Warn(p.q.Contents().Messages.Total()-dying-d.excess, "It expires with %s unless a client uses it again.")
+	}
+}

@@ -1,0 +1,44 @@
+package forecast
+
+import "github.com/firemq/firemq/broker/queue"
+
+// An operator closes a connection during an incident, and a health report previews that for each hung
+// consumer. The work of such a forecast must not grow with the disk reads or the backlogs. It examines
+// a sample instead, and reports the remaining messages as at risk where they can change the result.
+
+const (
+	// maxSampledBytes bounds Forecast.letterBytes. Further letters repeat the latest sample of their
+	// lineage, so each lineage needs at most one more read.
+	maxSampledBytes = 1 << 20
+	// maxSampledLength is the number of ready messages up to which a trial has all of them.
+	maxSampledLength = 4096
+)
+
+// copyHead copies one page of a long queue, and lowers the limits in cfg by the other messages. The
+// queue must be locked.
+func (p *Queue) copyHead(sm *queue.Queue, cfg *queue.Config) {
+	p.trial.Copy(sm)
+	retries, bytes := sm.Retries()
+	bytes += sm.Bytes()
+	page := sm.NewTrial(p.f.now) // a trial shows its entries only by removing them
+	page.Copy(sm)
+	empty(page, *cfg, func(batch []queue.Dead) {
+		p.copied += len(batch)
+		for i := range batch {
+			bytes -= int64(batch[i].Entry.Size)
+		}
+	})
+	p.uncopied = sm.Len() + retries - p.copied
+	if cfg.MaxLength != queue.None {
+		cfg.MaxLength = max(cfg.MaxLength-int64(p.uncopied), 0)
+	}
+	if cfg.MaxBytes != queue.None {
+		cfg.MaxBytes = max(cfg.MaxBytes-bytes, 0)
+	}
+}
+
+// exceedsCopy reports whether the uncopied messages can leave, and their sizes or routes matter.
+func (p *Queue) exceedsCopy() bool {
+	matter := p.settings.Config.MaxBytes != queue.None || p.settings.DeadLetterExchange != nil
+	return matter && p.uncopied > 0 && p.arrivals.removed > p.copied
+}
