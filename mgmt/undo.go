@@ -71,6 +71,10 @@ func (r *request) undoTime() int64 {
 
 // offerUndo sets api.UndoHeader after an action that has removed something.
 func (r *request) offerUndo(before trashMark) {
+	closes := slices.Contains([]string{ops.CloseConnection.ID, ops.CloseUserConnections.ID, ops.CloseStreamConnection.ID}, r.op.ID)
+	if closes && r.review.Lost == 0 { // requeued messages can be at risk, but the close removes none
+		return
+	}
 	u, id := r.reviewedUndo()
 	inPath := api.UndoStep{
 		VHost: r.vars["vhost"], Source: cmp.Or(r.vars["queue"], r.vars["exchange"], r.vars["name"]),

@@ -26,7 +26,7 @@ type guardedBroker struct {
 
 func newGuardedBroker(t *testing.T, o server.Options) guardedBroker {
 	const free = "127.0.0.1:0"
-	o.AMQP, o.Fire, o.HTTP, o.Ephemeral = free, free, free, true
+	o.AMQP, o.Fire, o.HTTP, o.Ephemeral = free, free, free, o.Data == ""
 	s := must.Get(server.Start(t.Context(), o))(t)
 	t.Cleanup(func() { s.Shutdown(context.Background()) })
 	script := ctlScript{t: t, url: "http://" + s.HTTPAddr().String()}
@@ -64,7 +64,7 @@ var guardClosing = core.Rules{GuardClosing: true}
 
 func TestClosingReportsDropsByDefault(t *testing.T) {
 	for _, c := range []struct{ line, want string }{
-		{"ctl close-connection NAME", "2 messages lost"},
+		{"ctl close-connection NAME", "up to 2 messages may be lost"},
 		{"rabbitmqctl close_connection NAME why", "loses up to 2 messages"},
 		{"rabbitmqctl close_all_connections why", "loses up to 2 messages"},
 		{"rabbitmqctl close_all_user_connections guest why", "loses up to 2 messages"},
@@ -83,6 +83,20 @@ func TestClosingReportsDropsByDefault(t *testing.T) {
 		s.await("list connections --json", "[]")
 		s.await("inventory q", "1 ready")
 	}
+}
+
+func TestCloseThatLosesNothingReportsNoLoss(t *testing.T) {
+	s := newGuardedBroker(t, server.Options{Data: t.TempDir(), Rules: guardClosing})
+	const fullTo = " --arg x-max-length=1 --arg x-dead-letter-exchange= --arg x-dead-letter-routing-key="
+	s.want(0, "declare-queue last")
+	s.want(0, "declare-queue relay"+fullTo+"last")
+	s.want(0, "declare-queue q --arg x-message-ttl=3600000"+fullTo+"relay") // which puts one message at risk
+	s.want(0, "publish amq.default relay x")
+	r := runWith(t.Context(), map[string]string{"FIREMQ_HTTP_URL": s.url}, "", "ctl", "close-connection", s.hang(6))
+	if r.status != 0 || r.err != "" {
+		t.Errorf("got %+v, want neither a loss nor an undo command", r)
+	}
+	s.await("inventory last", "5 ready")
 }
 
 func TestRefusedCloseEndsTheOtherConnectionsOfAUser(t *testing.T) {
@@ -120,7 +134,7 @@ func TestClosingStopsBeforeDrops(t *testing.T) {
 	s.expect(false, "would drop 900", "rabbitmqctl close_all_connections why")
 	s.expect(false, "would drop 900", "rabbitmqctl close_all_user_connections guest why")
 	s.want(0, "inventory q", "1000 unacknowledged")
-	s.expect(true, "900 messages lost", "ctl close-connection --allow-drops", name)
+	s.expect(true, "up to 900 messages may be lost", "ctl close-connection --allow-drops", name)
 	s.await("inventory q", "100 ready")
 }
 
@@ -152,7 +166,7 @@ func (s guardedBroker) expectDropsByDefault() {
 	s.want(0, "declare-queue q --arg x-max-length=1")
 	name := s.hang(3)
 	s.expect(false, "would drop 2", "ctl close-connection --allow-drops=false", name)
-	s.expect(true, "2 messages lost", "ctl close-connection", name)
+	s.expect(true, "up to 2 messages may be lost", "ctl close-connection", name)
 	s.await("inventory q", "1 ready")
 	s.in = `{"body":"new"}`
 	s.expect(false, "would drop", "pub --json --queue q --allow-drops=false --url", s.fire)

@@ -521,7 +521,8 @@ func (x *ctl) brokerVerbs() []*cobra.Command {
 		if x.c.Flags().Changed("allow-drops") { // the broker has the default
 			in.AllowDrops = ops.Set(allowDrops)
 		}
-		return x.destroy(ops.CloseConnection.With(in, a[0]), "connection %s closed", printable(a[0]))
+		// The requeue follows the response, so the loss is a prediction.
+		return x.destroyAs("up to %s may be lost\n", ops.CloseConnection.With(in, a[0]), "connection %s closed", printable(a[0]))
 	})
 	closeConnection.Flags().StringVar(&reason, "reason", "", "reason to send to the client")
 	closeConnection.Flags().BoolVar(&allowDrops, "allow-drops", false, "close although queues drop requeued messages, which is the broker's default; =false refuses such a close")

@@ -47,6 +47,11 @@ func (x *ctl) guarded() bool { return x.c.Flags().Changed(api.MaxLostParameter) 
 // destroy is change for a destructive verb. The loss goes to standard error, because scripts compare
 // the line on standard output.
 func (x *ctl) destroy(call ops.Call, said string, args ...any) error {
+	return x.destroyAs("%s lost\n", call, said, args...)
+}
+
+// destroyAs is destroy with a format for the loss, which gets a text such as "2 messages".
+func (x *ctl) destroyAs(loss string, call ops.Call, said string, args ...any) error {
 	_, header, err := x.perform(call)
 	if err != nil {
 		return err
@@ -60,7 +65,7 @@ func (x *ctl) destroy(call ops.Call, said string, args ...any) error {
 	}
 	err = x.say(said, args...)
 	if lost > 0 {
-		fmt.Fprintln(x.t.err, count(lost, "message"), "lost")
+		fmt.Fprintf(x.t.err, loss, count(lost, "message"))
 	}
 	return err
 }

@@ -101,7 +101,7 @@ func (m *migration) previewMoves(ctx context.Context) error {
 		case f.Room < q.left && f.Rejects:
 			m.warn("%s has room for %d of %d messages within its %s; the others wait on the source", q, f.Room, q.left, f.Limit)
 		case f.Room < q.left:
-			m.warn("%s drops messages: only %d of %d fit into its %s", q, f.Room, q.left, f.Limit)
+			m.warn("%s %s: only %d of %d fit into its %s", q, describeOverflow(&f), f.Room, q.left, f.Limit)
 		}
 		if f.MessageTTL != moves.None {
 			m.note("%s: the message-ttl of %d ms starts again at the move", q, f.MessageTTL)
@@ -206,8 +206,19 @@ func (m *migration) judge(ctx context.Context, q *migratedQueue) error {
 	case f.NeedsBytes && !m.source.overview.NoStatistics:
 		return errNoStatistics
 	}
-	return refusef("FireMQ could drop messages: only %d of %d fit into its %s; "+
-		"change its limit, consume some messages first, or add --allow-drops", f.Room, q.left, f.Limit)
+	// A dead letter is not lost, but it has not reached its queue either.
+	return refusef("FireMQ %s: only %d of %d fit into its %s; "+
+		"change its limit, consume some messages first, or add --allow-drops", describeOverflow(&f), f.Room, q.left, f.Limit)
+}
+
+func describeOverflow(f *moves.Forecast) string {
+	switch {
+	case f.Lost == nil:
+		return "could drop messages"
+	case *f.Lost == 0:
+		return "would dead-letter messages"
+	}
+	return fmt.Sprintf("could drop messages (up to %d)", *f.Lost)
 }
 
 // earlyExpiry returns the cause and the fix if the destination could discard a message that the source
