@@ -134,15 +134,3 @@ func (c *Conn) AwaitLimits(ctx context.Context) *Error {
 	}
 	return nil
 }
-
-// checkLimits refuses a copy or a move that would add to a full space. An undo is never refused.
-func (x *transfer) checkLimits(to *Queue) *Error {
-	source := x.from.Meter()
-	if x.Deed == Copy {
-		source = nil
-	}
-	if s := to.Meter().FullWithout(source); s != nil && x.trash == nil {
-		x.stopped[to] = refuse(ResourceError, "%s", s.Reason())
-	}
-	return x.stopped[to]
-}

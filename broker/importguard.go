@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/firemq/firemq/broker/internal/commit"
+	"github.com/firemq/firemq/broker/internal/transfer"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/dedup"
@@ -11,16 +12,16 @@ import (
 )
 
 // A client that imports messages asks for the guard of a transfer with moves.GuardProperty. The
-// broker decides, because only it knows the destinations and their limits. The guard is a transfer
-// without a source, and belongs to the connection's reader.
+// broker decides, because only it knows the destinations and their limits. The guard belongs to
+// the connection's reader.
 
 // newImportGuard returns nil if the connection's publishes may drop messages.
-func newImportGuard(c *Conn) *transfer {
+func newImportGuard(c *Conn) *transfer.Guard {
 	mode, _ := c.info.Properties.Get(moves.GuardProperty)
 	if mode.Str != moves.GuardOn && (mode.Str != moves.GuardDefault || !c.b.guardsClients()) {
 		return nil
 	}
-	return &transfer{Transfer: new(Transfer), c: c, stopped: map[*Queue]*Error{}, streams: map[*Queue]*streamRoom{}}
+	return transfer.NewGuard(c.b.guardMode(false, true), transfer.FromClient, Cursor{})
 }
 
 // publishGuarded is publish for an import. Only a publish with a confirm can be refused.
@@ -34,7 +35,7 @@ func (ch *Channel) publishGuarded(t *turn, pubs []publish) {
 		}
 		ch.publish(t, pubs[first:i]) // the guard must see the room that they take
 		first = i
-		e := ch.conn.importGuard.admitImport(t, p)
+		e := ch.conn.admitImport(t, p)
 		if e == nil {
 			continue
 		}
@@ -47,22 +48,11 @@ func (ch *Channel) publishGuarded(t *turn, pubs []publish) {
 	ch.publish(t, pubs[first:])
 }
 
-// admitImport returns only the guard's own refusals. A queue that rejects publishes does so itself.
-func (x *transfer) admitImport(t *turn, p *publish) *Error {
+func (c *Conn) admitImport(t *turn, p *publish) *Error {
 	for _, q := range p.queues {
-		s, size := q.settings.Load(), len(p.msg.Body())
-		switch {
-		case q.isLimitedStream():
-			x.roomIn(q).TakeChunk()
-			x.admit(q, x.roomIn(q).Take(p.msg), 0)
-		case q.isBounded(s):
-			hasRoom, displaced := q.roomFor(1, size)
-			overflows := !hasRoom || s.Config.MessageTTL == 0
-			x.mayOverflow = overflows && x.guardsLosses() && q.forwardsExcess(t, p.msg)
-			x.admit(q, hasRoom, displaced)
-		}
-		if x.stopped[q] != nil {
-			return x.stopped[q]
+		forwards := func() bool { return q.forwardsExcess(t, p.msg) }
+		if e := c.importGuard.AdmitImport(forecastSource{q}, p.msg, forwards); e != nil {
+			return e
 		}
 	}
 	return nil

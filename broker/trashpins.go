@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker/internal/store"
+	"github.com/firemq/firemq/broker/internal/transfer"
 	"github.com/firemq/firemq/broker/internal/trash"
 )
 
@@ -108,20 +109,11 @@ func (r *trashReader) selectedIDs() (ids []uint64) {
 	return ids
 }
 
-// reserveSpace empties a batch for which the disk has no space, and then stops the restore.
-func (r *trashReader) reserveSpace(x *transfer) {
+// AwaitSpace implements transfer.Source.
+func (s *trashSource) AwaitSpace(batch []transfer.Item) *Error {
 	var bytes int64
-	for _, p := range x.batch {
-		bytes += store.RecordSize(p.copy, 1)
+	for _, it := range batch {
+		bytes += store.RecordSize(it.Copy, 1)
 	}
-	e := r.b.trash.awaitSpace(bytes)
-	if e == nil {
-		return
-	}
-	for _, p := range x.batch {
-		p.copy.Release()
-		x.stopped[p.to[0]] = e
-		x.fail(e)
-	}
-	x.batch = x.batch[:0]
+	return s.b.trash.awaitSpace(bytes)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/firemq/firemq/broker/internal/access"
 	"github.com/firemq/firemq/broker/internal/browse"
+	"github.com/firemq/firemq/broker/internal/transfer"
 	"github.com/firemq/firemq/broker/internal/trash"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/policy"
@@ -156,14 +157,8 @@ func (tr *Trash) restore(c *Conn, f TrashFilter, a *Transfer) (TrashRestored, *E
 	if e != nil {
 		return result, e
 	}
-	request := *a
-	request.Deed, request.To, request.ForbidDrops = Move, cmp.Or(a.To, f.Name), true
-	x := c.newTransfer(&request, &result.Transferred)
-	x.from, x.trash = (*Queue)(r.browseSource), r
-	if a.To == "" {
-		x.targets[f.Name] = r.origin(x)
-	}
-	if e := x.queue(x.To).err; e != nil {
+	x, e := r.newRestore(a, &result.Transferred)
+	if e != nil {
 		return result, e
 	}
 	var pinned []uint64
@@ -171,7 +166,11 @@ func (tr *Trash) restore(c *Conn, f TrashFilter, a *Transfer) (TrashRestored, *E
 		pinned = r.selectedIDs()
 	}
 	tr.pin(pinned, true)
-	e = x.selectFrom(r.browser())
+	if c.review.isDryRun() {
+		e = r.preview(x)
+	} else {
+		e = x.Run()
+	}
 	if e == nil && !result.More {
 		tr.releaseObjects(c, f)
 	}
@@ -187,94 +186,128 @@ func (tr *Trash) restore(c *Conn, f TrashFilter, a *Transfer) (TrashRestored, *E
 	return result, e
 }
 
-// origin returns the destination of a restore that names none.
-func (r *trashReader) origin(x *transfer) *target {
-	c, dryRun := r.c, r.c.review != nil && r.c.review.DryRun
+// newRestore returns a move from the trash. Errors: those of a destination.
+func (r *trashReader) newRestore(a *Transfer, result *Transferred) (*transfer.Transfer, *Error) {
+	request := *a
+	request.Deed = Move
+	target := r.c.newTransferTarget((*Queue)(r.browseSource), &request)
+	target.restores = true
+	to, e := r.destination(target, a.To)
+	if e != nil {
+		return nil, e
+	}
+	mode := transfer.StopAtLimit
+	if a.AllowDrops {
+		mode = transfer.AllowDrops
+	}
+	x := target.newTransfer(result)
+	x.Guard = transfer.NewGuard(mode, transfer.FromTrash, a.From)
+	x.Browser, x.Source, x.To = r.browser(), &trashSource{r, target, queueOf(to[0])}, to
+	return x, nil
+}
+
+// destination returns the named queue, or the source of the messages if name is empty.
+func (r *trashReader) destination(target *transferTarget, name string) ([]transfer.Queue, *Error) {
+	c := r.c
+	if name != "" {
+		return target.named(name)
+	}
 	if !r.filter.Held {
-		to := x.queue(r.name)
-		if n := len(r.queues); dryRun && n > 0 && to.err != nil && to.err.Kind == NotFound {
+		to, e := target.named(r.name)
+		if n := len(r.queues); c.review.isDryRun() && n > 0 && e != nil && e.Kind == NotFound {
 			// The restore would declare the queue as it was.
 			old := r.queues[n-1]
 			q := r.b.privateQueue(roleQueue, r.vhost, r.name, old.settings.Load().Settings)
 			q.durable, q.autoDelete = true, old.autoDelete
-			return &target{q: q}
+			return destinationsOf(q), nil
 		}
-		return to
+		return to, e
 	}
 	if e := c.rights.AllowExchange(rightWrite, r.name); e != nil {
-		return &target{err: e}
+		return nil, e
 	}
 	r.b.topo.RLock()
 	exchange := c.vhost.exchanges[r.name]
 	r.b.topo.RUnlock()
 	if exchange == nil || exchange.Type != typeDelayed {
-		return &target{err: refuse(NotFound, "no delayed %s; declare and bind it again, or restore to a queue", exchangeName(r.name, r.vhost))}
+		return nil, refuse(NotFound, "no delayed %s; declare and bind it again, or restore to a queue", exchangeName(r.name, r.vhost))
 	}
 	holder, e := r.b.ensureHidden(c.vhost, holderPrefix+r.name, dataformat.Retries)
-	return &target{q: holder, err: e}
+	return destinationsOf(holder), e
 }
 
-// schedule gives the copy of a message the due time that has not passed yet, and keeps it stored.
-func (r *trashReader) schedule(a *message.Attributes, due int64, to *Queue) {
-	switch {
-	case to.role == roleHolder, due > 0 && due > r.b.opt.Now() && !to.IsStream():
-		a.Delay, a.DueAt = max(due, 1), true
-		a.StoreDelayed()
-	case !a.Persistent:
-		a.EndDelay()
+// trashSource is the transfer.Source of a restore.
+type trashSource struct {
+	*trashReader
+	target *transferTarget
+	to     *Queue
+}
+
+// Allow also applies the topic permissions to a message that returns to its exchange.
+func (s *trashSource) Allow(m *message.Message, origin *browse.Origin, to []transfer.Queue) *Error {
+	if s.to.role == roleHolder {
+		if e := s.c.rights.AllowKey(rightWrite, s.name, string(m.Key())); e != nil {
+			return e
+		}
 	}
+	return queueSource{s.target}.Allow(m, origin, to)
 }
 
-// allow applies the topic permissions to a message that returns to its exchange.
-func (r *trashReader) allow(m *message.Message, to *Queue) *Error {
-	if to.role != roleHolder {
-		return nil
+// CheckQuota never refuses an undo.
+func (*trashSource) CheckQuota(transfer.Queue) *Error { return nil }
+
+// Copy gives the copy the due time that has not passed yet, and keeps it stored.
+func (s *trashSource) Copy(m *message.Message, origin *browse.Origin) *message.Message {
+	out := transfer.CopyOf(m, origin)
+	switch due := m.Delay; {
+	case s.to.role == roleHolder, due > 0 && due > s.b.opt.Now() && !s.to.IsStream():
+		out.Delay, out.DueAt = max(due, 1), true
+		out.StoreDelayed()
+	case !out.Persistent:
+		out.EndDelay()
 	}
-	return r.c.rights.AllowKey(rightWrite, r.name, string(m.Key()))
+	return out
 }
 
-// restore is transfer.run for the trash. The messages stay in their bins until their copies are
-// enqueued, and one record has both changes.
-func (r *trashReader) restore(x *transfer, t *turn, batch []picked) {
-	r.b.trash.restoring.Lock()
-	defer r.b.trash.restoring.Unlock()
-	r.b.store.Transactions.RLock()
-	defer r.b.store.Transactions.RUnlock()
+// Take leaves the messages in their bins until their copies are enqueued. One record has both changes.
+func (s *trashSource) Take(run []transfer.Item, put func([]transfer.Item) []transfer.Refusal) {
+	s.b.trash.restoring.Lock()
+	defer s.b.trash.restoring.Unlock()
+	s.b.store.Transactions.RLock()
+	defer s.b.store.Transactions.RUnlock()
+	t := s.target.t
 	t.batch = new(txBatch)
-	for _, q := range r.queues {
-		present := q.stillTrashed(batch)
+	for _, q := range s.queues {
+		present := q.stillTrashed(run)
 		var restored []uint64
-		x.put(t, present, func(i int, e *Error) {
-			if e != nil {
-				x.fail(e)
-			} else {
-				restored = append(restored, present[i].place.Key)
+		for i, refusal := range put(present) {
+			if refusal.Err == nil {
+				restored = append(restored, present[i].Place.Key)
 			}
-		})
+		}
 		q.mu.Lock()
 		q.removeTrashed(t, restored, trash.Restored)
 		q.mu.Unlock()
-		x.result.Done += len(restored)
 	}
 	t.changes.Atomic = true
 	pos := t.record()
 	placed(t.batch.spans, pos)
 	t.appended(pos)
-	x.last = max(x.last, pos)
+	s.target.last = max(s.target.last, pos)
 	t.leaveBatch()
 }
 
 // stillTrashed returns the queue's part of a batch. It drops the messages that an eviction or another
 // restore has taken since they were read. No lock is held.
-func (q *Queue) stillTrashed(batch []picked) []picked {
-	first := slices.IndexFunc(batch, func(p picked) bool { return p.place.Seq == q.id })
+func (q *Queue) stillTrashed(batch []transfer.Item) []transfer.Item {
+	first := slices.IndexFunc(batch, func(p transfer.Item) bool { return p.Place.Seq == q.id })
 	if first < 0 {
 		return nil
 	}
 	seqs := make([]uint64, 0, len(batch))
 	for _, p := range batch[first:] {
-		if p.place.Seq == q.id {
-			seqs = append(seqs, p.place.Key)
+		if p.Place.Seq == q.id {
+			seqs = append(seqs, p.Place.Key)
 		}
 	}
 	found := make([]bool, len(seqs))
@@ -290,17 +323,22 @@ func (q *Queue) stillTrashed(batch []picked) []picked {
 		if found[i] {
 			present = append(present, p)
 		} else {
-			p.copy.Release()
+			p.Copy.Release()
 		}
 	}
 	return present
 }
 
-// endPreview is transfer.endPreview for a restore, whose source loses nothing.
-func (r *trashReader) endPreview(x *transfer, review *Review) *Error {
-	r.b.newOutlook(x.forecast, r.vhost, new(routeChange)).addTo(review)
+// preview is Conn.previewTransfer for a restore, whose source loses nothing.
+func (r *trashReader) preview(x *transfer.Transfer) *Error {
+	review := r.c.review
+	f, e := x.Preview(func(m *Browsed, to []transfer.Queue) { review.noteArrival(m, nil, to) })
+	if e != nil {
+		return e
+	}
+	r.b.newOutlook(f, r.vhost, new(routeChange)).addTo(review)
 	isSource := true // the forecast reports that first
-	x.forecast.Report(func(e Effect) {
+	f.Report(func(e Effect) {
 		if !isSource {
 			review.Add(e)
 		}

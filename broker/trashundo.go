@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/firemq/firemq/broker/internal/inventory"
+	"github.com/firemq/firemq/broker/internal/transfer"
 )
 
 func (r *Review) permanent() bool { return r != nil && r.Permanent }
@@ -154,15 +155,13 @@ type arrivals struct {
 }
 
 // noteArrival counts a previewed message. One that was not read counts as its source's messages suggest.
-func (x *transfer) noteArrival(m *Browsed, queues []*Queue) {
-	r := x.c.review
-	if !r.isDryRun() {
-		return
-	}
+// from is nil for the trash, which has only stored messages.
+func (r *Review) noteArrival(m *Browsed, from *Queue, to []transfer.Queue) {
 	if r.arrivals == nil {
 		r.arrivals = map[Object]*arrivals{}
 	}
-	for _, q := range queues {
+	for _, destination := range to {
+		q := queueOf(destination)
 		a := r.arrivals[q.object()]
 		first := a == nil
 		if first {
@@ -170,12 +169,12 @@ func (x *transfer) noteArrival(m *Browsed, queues []*Queue) {
 			r.arrivals[q.object()] = a
 		}
 		switch {
-		case q.quorum || x.trash != nil || m.Msg != nil && m.Msg.Durable(): // the trash has only stored messages
+		case q.quorum || from == nil || m.Msg != nil && m.Msg.Durable():
 			a.stored++
 		case m.Msg != nil:
 			a.transient++
 		case first:
-			a.stored, a.transient = x.from.storedAndTransient()
+			a.stored, a.transient = from.storedAndTransient()
 		}
 	}
 }

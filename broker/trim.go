@@ -48,37 +48,6 @@ func (q *Queue) shrinks(s *effective) bool {
 	return q.sm.Shrinks(&s.Config)
 }
 
-// noteExcess remembers a destination that has yet to drop messages for those that the transfer has just
-// added. bytes and trimmed are the queue's values before that. q.mu must be held.
-func (x *transfer) noteExcess(q *Queue, bytes int64, trimmed int) {
-	q.protect()
-	_, known := x.overfull[q]
-	switch {
-	case known:
-		x.overfull[q] += q.trimmed - trimmed // put counts these
-	case q.sm.Bytes() > bytes && q.hasExcess():
-		x.overfull[q] = q.trimmed
-	}
-}
-
-// countExcess waits for the destinations of noteExcess, and adds their drops to the result.
-func (x *transfer) countExcess() {
-	deadline := time.Now().Add(trimWait)
-	for q, counted := range x.overfull {
-		finished := q.finishTrim(deadline, (*Queue).hasExcess)
-		q.mu.Lock()
-		dropped := q.trimmed - counted
-		if !finished {
-			dropped += q.estimateExcess()
-		}
-		q.mu.Unlock()
-		if x.AllowDrops {
-			x.result.Dropped += dropped
-		}
-	}
-	clear(x.overfull)
-}
-
 // estimateExcess returns the number of messages above the byte limit, if all have the size of the
 // oldest. q.mu must be held.
 func (q *Queue) estimateExcess() int {

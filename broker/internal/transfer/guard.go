@@ -1,0 +1,135 @@
+package transfer
+
+import (
+	"github.com/firemq/firemq/broker/internal/base"
+	"github.com/firemq/firemq/broker/internal/browse"
+	"github.com/firemq/firemq/broker/internal/forecast"
+	"github.com/firemq/firemq/broker/message"
+	"github.com/firemq/firemq/broker/queue"
+)
+
+// Mode selects when a Guard stops a destination.
+type Mode uint8
+
+const (
+	// StopAtLoss allows an overflow whose displaced messages reach a dead-letter queue.
+	StopAtLoss Mode = iota
+	// StopAtLimit stops at every length limit and at a TTL of 0.
+	StopAtLimit
+	// AllowDrops never stops. A queue that rejects publishes still refuses messages.
+	AllowDrops
+)
+
+// Advice is the end of a Guard's errors. Its verb stands for the fix of the particular error.
+type Advice string
+
+// The advice depends on where the messages come from.
+const (
+	FromQueue  Advice = `; the remaining messages stay in the source queue. %s, or add --allow-drops ("allow_drops": true)`
+	FromTrash  Advice = `; the remaining messages stay in the trash. %s, or add --allow-drops ("allow_drops": true)`
+	FromClient Advice = `. %s, or add --allow-drops`
+)
+
+// Guard is asked before a destination receives a message. Left to itself, a full queue would drop its
+// oldest message, or dead-letter a copy of a message that then also returns to the source.
+type Guard struct {
+	mode    Mode
+	advice  Advice
+	from    browse.Cursor
+	stopped map[Queue]*base.Error
+	streams map[Queue]*streamRoom
+}
+
+// NewGuard returns the guard of a request that starts at the cursor, or that of an import.
+func NewGuard(mode Mode, advice Advice, from browse.Cursor) *Guard {
+	return &Guard{mode: mode, advice: advice, from: from, stopped: map[Queue]*base.Error{}, streams: map[Queue]*streamRoom{}}
+}
+
+// room is what a destination has for one message.
+type room struct {
+	fits        bool
+	displaced   int  // retained oversized messages whose space it needs
+	mayOverflow bool // as in Item
+}
+
+// roomIn requires the lock that guards state. A consumer's room does not count for a queue that drops
+// its head, because the consumer may leave.
+func roomIn(state *queue.Queue, cfg *queue.Config, size int, countDelayed bool) room {
+	n, bytes := 1, int64(size)
+	displaced := state.Displaces(cfg, n, bytes)
+	if countDelayed && cfg.Overflow == queue.DropHead { // the limit meets them only when they are due
+		retries, retryBytes := state.Retries()
+		n += state.Delayed() - retries
+		bytes += state.DelayedBytes() - retryBytes
+	}
+	return room{fits: state.HasRoom(cfg, n, bytes), displaced: displaced}
+}
+
+// admit returns the reason why a bounded queue or a stream must not receive a message, or nil.
+func (g *Guard) admit(q Queue, r room) *base.Error {
+	cfg := &q.Settings().Config
+	switch {
+	case g.stopped[q] != nil:
+	case !r.fits && cfg.Overflow != queue.DropHead:
+		e := base.Errorf(base.ResourceError, "%s is full", nameOf(q))
+		e.FullQueue, e.Partial = q.Object().Name, true
+		return e
+	case g.mode == AllowDrops:
+	case r.displaced > 0:
+		g.stop(q, "is full and would drop messages that it retains because of their size", "Give it a dead-letter queue")
+	case r.mayOverflow && forecast.DeadLettersExcess(q):
+	case g.mode == StopAtLoss && (!r.fits || cfg.MessageTTL == 0) && forecast.DeadLettersExcess(q):
+		g.stop(q, "would drop messages, because its dead-letter queue is missing, full or part of a cycle",
+			"Raise its limits or those of that queue")
+	case g.mode == StopAtLoss && !r.fits && q.IsStream():
+		g.stop(q, "is a stream at its size limit, and would drop messages that this action has added",
+			"Repeating the action would drop them too. Raise the limit first")
+	case !r.fits:
+		g.stop(q, "is full and would drop messages", "Raise its length limit")
+	case cfg.MessageTTL == 0:
+		g.stop(q, "would drop messages because its TTL is 0", "Raise its TTL")
+	}
+	return g.stopped[q]
+}
+
+func (g *Guard) stop(q Queue, cause, fix string) {
+	g.stopped[q] = base.Errorf(base.ResourceError, "%s %s"+string(g.advice), nameOf(q), cause, fix)
+}
+
+func nameOf(q forecast.Source) string {
+	o := q.Object()
+	return base.QueueName(o.Name, o.VHost)
+}
+
+// admitNow is admit for a queue as it is. The lock that guards state must be held.
+func (g *Guard) admitNow(q Queue, state *queue.Queue, m *message.Message, mayOverflow bool) *base.Error {
+	s, size := q.Settings(), len(m.Body())
+	if !forecast.Bounded(q, s) {
+		return nil
+	}
+	r := roomIn(state, &s.Config, size, m.Delay > 0 && g.from.Stage.Scheduled())
+	r.mayOverflow = mayOverflow
+	if s.Config.Overflow != queue.DropHead {
+		r.fits = !state.Rejects(size)
+	}
+	return g.admit(q, r)
+}
+
+// AdmitImport returns only the guard's own refusals, because a queue that rejects publishes does so
+// itself. forwards reports whether the message that m pushes out reaches queues that keep it. No lock
+// is held.
+func (g *Guard) AdmitImport(q Queue, m *message.Message, forwards func() bool) *base.Error {
+	s := q.Settings()
+	switch {
+	case q.IsLimitedStream():
+		g.streamRoom(q).TakeChunk()
+		g.admitToStream(q, m)
+	case forecast.Bounded(q, s):
+		r := roomIn(q.LockState(), &s.Config, len(m.Body()), true)
+		q.UnlockState()
+		overflows := !r.fits || s.Config.MessageTTL == 0
+		r.mayOverflow = overflows && g.mode == StopAtLoss && forwards()
+		g.admit(q, r)
+	}
+	return g.stopped[q]
+}
