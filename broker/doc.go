@@ -36,6 +36,51 @@
 //
 // The topology lock is taken before a queue's lock, and that before an outbox lock.
 //
+// # Files
+//
+// The lists omit the suffix .go, and a test in internal/tidy keeps them complete.
+//
+// Shared types and the API:
+//
+//	api broker clock compat doc released rules
+//
+// The message path, from a publish to its settlement:
+//
+//	conn channel turn budget hints prepare properties routing publish duplicates partial tx
+//	confirm commit* earlydelivery queue role consume activation group* replyto settle requeue release
+//	acktimeout timedout oversized takeover handover
+//
+// Messages that the broker delays, forwards or removes:
+//
+//	timers upkeep holder deadletter* retry drops removal trim*
+//
+// Memory, disk and limits:
+//
+//	flow page load diskcredit diskwait quotas connlimits closedconns ownrouting queueusage vhostmemory
+//
+// Topology and recovery:
+//
+//	topology declare deletequeue cascade vacancy vhosts policies policyupdate sharedsettings parameters
+//	federation recover identity snapshot index redelivered deliverylog hidden state diskcache storedfiles
+//
+// Users and permissions:
+//
+//	users scram backend permissions recheck acl*
+//
+// Streams and Kafka:
+//
+//	stream* superstreamviews topics kafka*
+//
+// Operators' actions, their previews and the trash:
+//
+//	administer browse peek editedcopy pause transfer* importguard arrivals bulkremoval
+//	review forecast *preview outlook stranded trash* deletion undelete provenance
+//
+// Monitoring:
+//
+//	views stats typestats activity hubcounts inventory progress condition quorumtargets usagereport
+//	events firehose spans
+//
 // # Components
 //
 // This package keeps the message path, the topology and the locks. Other state belongs to the
