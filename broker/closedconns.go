@@ -6,10 +6,10 @@ import "sync/atomic"
 // It changes under Broker.connMu.
 type closedCounts struct{ conns, channels atomic.Int64 }
 
-// ExcludeClosed stops counting a connection toward max-connections and max-channels, because its client
+// excludeClosed stops counting a connection toward max-connections and max-channels, because its client
 // has closed it. Otherwise publishers whose input still waits could lock out the consumers. The
 // connection's reader calls it at most once.
-func (u *Usage) ExcludeClosed(c *Conn) {
+func (u *Usage) excludeClosed(c *Conn) {
 	u.b.connMu.Lock()
 	defer u.b.connMu.Unlock()
 	c.excluded = true

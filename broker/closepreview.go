@@ -64,17 +64,17 @@ func (b *Broker) guardsClosing(allowDrops *bool) bool {
 	if allowDrops != nil {
 		return !*allowDrops
 	}
-	return b.opt.Rules.GuardClosing && b.guardsClients()
+	return b.opt.Rules.guardClosing && b.guardsClients()
 }
 
 // AddClosing adds the effects of closing the connections. It returns the number of requeued messages
 // at which the broker's TransferGuard stops. The guard applies if allowDrops is false, or if that is
-// nil and the broker has Rules.GuardClosing.
+// nil and the broker has Rules.guardClosing.
 func (r *Review) AddClosing(b *Broker, conns []ConnRef, allowDrops *bool) (guarded int) {
 	deleted := map[string][]string{} // by vhost
 	for _, e := range departuresOf(conns).effects(b) {
 		r.Add(e.Effect)
-		r.Expired += min(e.expired, e.Lost.Total())
+		r.expired += min(e.expired, e.Lost.Total())
 		guarded += e.guarded(b.opt.TransferGuard)
 		if e.Deleted {
 			deleted[e.VHost] = append(deleted[e.VHost], e.Name)
@@ -91,9 +91,9 @@ func (r *Review) AddClosing(b *Broker, conns []ConnRef, allowDrops *bool) (guard
 	return guarded
 }
 
-// Closable returns the connections that have no part in the refusal of a close that the review has
+// closable returns the connections that have no part in the refusal of a close that the review has
 // judged. Closing them together passes the guard and MaxLost.
-func (r *Review) Closable(b *Broker, conns []ConnRef, allowDrops *bool) []ConnRef {
+func (r *Review) closable(b *Broker, conns []ConnRef, allowDrops *bool) []ConnRef {
 	guards := b.guardsClosing(allowDrops)
 	refused := func(e *closeEffect) bool {
 		return guards && e.guarded(b.opt.TransferGuard) > 0 || r.MaxLost != nil && e.avoidable(e.Lost.Total()) > 0

@@ -32,7 +32,7 @@ func TestPreviewOfClosingAConnection(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			n := newTestNode(t)
 			n.guard = c.guard
-			n.rules.GuardClosing = true
+			n.rules.guardClosing = true
 			n.restart()
 			n.classic("wide")
 			n.classic("narrow", limit)
@@ -148,7 +148,7 @@ func TestClosableOmitsOnlyTheCausesOfALoss(t *testing.T) {
 		{Review{}, false, "expired idle owner replies roomy"},
 		{Review{MaxLost: new(0)}, true, "expired idle replies roomy"},
 	} {
-		closable := c.review.Closable(n.b, conns, &c.allowDrops)
+		closable := c.review.closable(n.b, conns, &c.allowDrops)
 		var names []string
 		for _, name := range slices.Sorted(maps.Keys(clients)) {
 			if slices.Contains(closable, ConnRef{clients[name].Conn}) {

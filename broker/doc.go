@@ -42,7 +42,7 @@
 //
 // Shared types and the API:
 //
-//	api broker clock compat doc released rules
+//	api broker clock compat doc private released rules
 //
 // The message path, from a publish to its settlement:
 //

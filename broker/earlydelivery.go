@@ -7,6 +7,7 @@ import (
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/internal/private"
 )
 
 // A queue that delivers early hands out a message as soon as its record is appended to the journal,
@@ -33,16 +34,16 @@ type earlyRun struct {
 
 // configureEarly applies the policy key or the broker's setting, and reports a change. q.mu must be held.
 func (q *Queue) configureEarly(s *effective) (changed bool) {
-	on := q.b.opt.DeliverEarly
-	if s.DeliverEarly != nil {
-		on = *s.DeliverEarly
+	on := q.b.opt.deliverEarly
+	if byPolicy := private.Of(&s.Settings).DeliverEarly(); byPolicy != nil {
+		on = *byPolicy
 	}
 	on = on && q.journaled() && s.Type != policy.Stream
 	if on == q.deliversEarly {
 		return false
 	}
 	q.deliversEarly = on
-	q.sm.DeliverEarly(on)
+	private.Of(&q.sm).DeliverEarly(on)
 	return true
 }
 
@@ -85,7 +86,7 @@ func (t *turn) dispatchEarly() {
 		if q.deleted {
 			q.adopt(t)
 		} else {
-			q.sm.Appended()
+			private.Of(&q.sm).Appended()
 			q.dispatch(t)
 		}
 		if q.sm.Len() > 0 { // only committed bodies can leave memory
@@ -118,12 +119,12 @@ func (q *Queue) allEarly(entries []queue.Entry) bool {
 		return false
 	}
 	committed := q.b.store.Committed()
-	return !slices.ContainsFunc(entries, func(e queue.Entry) bool { return !e.Msg.Early() || e.Position() < committed })
+	return !slices.ContainsFunc(entries, func(e queue.Entry) bool { return !private.Of(e.Msg).Early() || e.Position() < committed })
 }
 
-// AwaitMessage makes the connection's next Channel.Fence wait for the commit of a delivered message.
-func (c *Conn) AwaitMessage(m *message.Message) {
-	if m.Early() {
+// awaitMessage makes the connection's next Channel.Fence wait for the commit of a delivered message.
+func (c *Conn) awaitMessage(m *message.Message) {
+	if private.Of(m).Early() {
 		c.changed = max(c.changed, m.Position())
 	}
 }

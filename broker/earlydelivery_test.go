@@ -11,6 +11,7 @@ import (
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/private"
 )
 
 func newEarlyNode(t *testing.T) *testNode {
@@ -112,7 +113,7 @@ func TestEarlyDeliveryFollowsPolicyAndSetting(t *testing.T) {
 			n.policyFor("q", table.Field{Name: "deliver-early", Value: c.policy})
 		}
 		for _, next := range []func(){n.restart, n.crash, func() {}} {
-			early, shown := deliveredBeforeFsync(n) == "1", n.view("q").DeliversEarly
+			early, shown := deliveredBeforeFsync(n) == "1", n.view("q").deliversEarly
 			if early != c.want || shown != c.want {
 				t.Fatalf("%+v: the delivery is early: %t; the view says %t", c, early, shown)
 			}
@@ -128,7 +129,7 @@ func TestOnlyStoredQueuesAreShownAsEarly(t *testing.T) {
 	n.classic("stream", streamType)
 	n.declare(QueueDeclare{Name: "transient"})
 	for _, name := range []string{"stream", "transient"} {
-		if n.queueNamed(name).View().DeliversEarly {
+		if n.queueNamed(name).View().deliversEarly {
 			t.Errorf("%s is shown as delivering early", name)
 		}
 	}
@@ -458,11 +459,11 @@ func TestCommitStartsAfterAnInvalidAck(t *testing.T) {
 func TestCopyOfAnEarlyMessageIsNotEarly(t *testing.T) {
 	m := message.New(message.Attributes{}, nil, nil, nil, 0)
 	defer m.Release()
-	m.SetEarlyPosition(42)
+	private.Of(m).SetEarlyPosition(42)
 	copied := copyWith(m, m.Attributes, nil)
 	defer copied.Release()
-	if !m.Early() || m.Position() != 42 || copied.Early() {
-		t.Errorf("the original is early: %t, at %d; the copy is early: %t", m.Early(), m.Position(), copied.Early())
+	if !private.Of(m).Early() || m.Position() != 42 || private.Of(copied).Early() {
+		t.Errorf("the original is early: %t, at %d; the copy is early: %t", private.Of(m).Early(), m.Position(), private.Of(copied).Early())
 	}
 }
 
@@ -470,8 +471,8 @@ func TestPolicyKeyWaitsForTheClusterVersion(t *testing.T) {
 	n := newTestNode(t)
 	n.classic("q")
 	n.format.Store(dataformat.WorkQueues)
-	n.b.opt.EnableEarlyDelivery = func() error { return errors.New("a node is old") }
+	n.b.opt.enableEarlyDelivery = func() error { return errors.New("a node is old") }
 	n.refused(n.policyUpdate("q", enabled("deliver-early")).Run(nil), PreconditionFailed, "cannot set deliver-early in policy 'p': a node is old")
-	n.b.opt.EnableEarlyDelivery = func() error { return nil } // the version rises only now
+	n.b.opt.enableEarlyDelivery = func() error { return nil } // the version rises only now
 	n.ok(n.policyUpdate("q", enabled("deliver-early")).Run(nil))
 }

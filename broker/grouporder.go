@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/internal/queuekey"
 )
 
@@ -16,7 +17,7 @@ func (q *Queue) admitWithoutKey(p *publish) verdict {
 	q.keyless.Messages++
 	q.keyless.LastAt = p.msg.Taken
 	held := p.msg.Delay < 0
-	if p.dead || held || !q.settings.Load().RequireGroupKey {
+	if p.dead || held || !private.Of(&q.settings.Load().Settings).RequireGroupKey() {
 		return taken
 	}
 	q.b.warnOfRefusal(refusal{q: q, why: missingKey})
@@ -51,7 +52,7 @@ func (u *PolicyUpdate) warnOfEndedOrder(r *Review) {
 		}
 	}
 	if r != nil && len(u.unordered) > 0 {
-		r.Warnings = append(r.Warnings, "The order per key ends in "+nameQueues(u.unordered)+
+		r.warnings = append(r.warnings, "The order per key ends in "+nameQueues(u.unordered)+
 			", because group-concurrency rises above 1. To keep the order, let no policy raise it there.")
 	}
 }

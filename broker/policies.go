@@ -4,6 +4,7 @@ import (
 	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/internal/private"
 )
 
 // governing returns the policies that apply to one object. The topology lock must be held.
@@ -31,10 +32,9 @@ func newEffective(b *Broker, own *policy.Settings, g Governing) *effective {
 }
 
 func (b *Broker) compatibility() policy.Compatibility {
-	return policy.Compatibility{
-		Series: b.opt.Compatibility, Extensions: b.Extensions(), LegacyDeduplication: b.LegacyDeduplication(),
-		IgnoreWorkQueueArguments: b.opt.Rules.IgnoreWorkQueueArguments,
-	}
+	c := policy.Compatibility{Series: b.opt.Compatibility, Extensions: b.Extensions(), LegacyDeduplication: b.LegacyDeduplication()}
+	private.Of(&c).SetIgnoreWorkQueueArguments(b.opt.Rules.ignoreWorkQueueArguments)
+	return c
 }
 
 // DeliveryLimit is the effective delivery limit, or queue.None.

@@ -11,6 +11,7 @@ import (
 	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/internal/dataformat"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/internal/queuekey"
 	"github.com/firemq/firemq/route"
 )
@@ -45,7 +46,7 @@ func NewPolicyUpdate(b *Broker) *PolicyUpdate {
 func (u *PolicyUpdate) Put(d PolicyDef) *Error {
 	err := u.b.requireFormat(queuekey.PolicyFormat(d.Definition, d.RabbitMQSemantics()))
 	if !u.Imported { // an import warns instead, because an error would stop a start
-		err = cmp.Or(d.CheckValues(), err)
+		err = cmp.Or(private.Of(d.Policy).CheckValues(), err)
 	}
 	if d.SetsOffloading() && !u.Imported {
 		// A stored policy can still be edited after the bucket has been removed.
@@ -123,8 +124,8 @@ func (u *PolicyUpdate) raiseClusterVersion() *Error {
 	}{
 		{"a local retention", PolicyDef.NeedsFormat11, u.b.opt.Offloading.MayOffload},
 		{"delivery limits", PolicyDef.LimitsDeliveries, func() error { return u.b.enableWorkQueues(false) }},
-		{"deliver-early", PolicyDef.SetsEarlyDelivery, u.b.opt.EnableEarlyDelivery},
-		{queuekey.RequireGroupKey, setsRequireGroupKey, u.b.opt.EnableRequiredGroupKey},
+		{"deliver-early", func(d PolicyDef) bool { return private.Of(d.Policy).SetsEarlyDelivery() }, u.b.opt.enableEarlyDelivery},
+		{queuekey.RequireGroupKey, setsRequireGroupKey, u.b.opt.enableRequiredGroupKey},
 	} {
 		i := slices.IndexFunc(u.puts, feature.usedBy)
 		if i < 0 || feature.enable == nil {

@@ -15,6 +15,8 @@ import (
 // packages usage and quota. It is internal to FireMQ, and its methods can change in any release.
 // This file has the limits, and usagereport.go the report.
 type Usage struct {
+	has[Usage, privateUsage]
+
 	b    *Broker
 	wake chan struct{} // holds one token: there are unmeasured queues
 
@@ -46,16 +48,16 @@ func (b *Broker) Usage() *Usage { return b.accounts }
 
 // Enable raises the data format, so that no release which would ignore a limit can open the data. It
 // can wait for the disk. Error: PreconditionFailed.
-func (u *Usage) Enable() *Error { return u.EnableFormat(dataformat.Quotas) }
+func (u *Usage) Enable() *Error { return u.enableFormat(dataformat.Quotas) }
 
-// EnableFormat is Enable for a quota.Format.
-func (u *Usage) EnableFormat(format int) *Error {
+// enableFormat is Enable for a quota.Format.
+func (u *Usage) enableFormat(format int) *Error {
 	var enable func() error
 	switch format {
 	case dataformat.Quotas:
 		enable = u.b.opt.EnableQuotas
 	case dataformat.ConsumerLimit:
-		enable = u.b.opt.EnableConsumerLimit
+		enable = u.b.opt.enableConsumerLimit
 	}
 	if enable != nil {
 		if err := enable(); err != nil {
@@ -74,7 +76,7 @@ func (u *Usage) Prepare(kind quota.Kind, limits map[string]int) *Error {
 	if err := kind.Check(limits); err != nil {
 		return refuse(PreconditionFailed, "%v", err)
 	}
-	return u.EnableFormat(quota.Format(limits))
+	return u.enableFormat(quota.Format(limits))
 }
 
 // DefaultLimits returns the limits of a new vhost with that name, or nil.
@@ -87,8 +89,8 @@ func (u *Usage) DefaultLimits(vhost string) Limits {
 	return nil
 }
 
-// Format returns the highest quota.Format of the stored limits and Kafka quotas.
-func (u *Usage) Format() (format int) {
+// format returns the highest quota.Format of the stored limits and Kafka quotas.
+func (u *Usage) format() (format int) {
 	for _, user := range u.b.users.Users() {
 		if quota.HasExtensions(user.Limits) {
 			format = dataformat.Quotas
@@ -106,7 +108,7 @@ func (u *Usage) Format() (format int) {
 }
 
 // HasQuotas reports whether any stored limit needs Enable.
-func (u *Usage) HasQuotas() bool { return u.Format() != 0 }
+func (u *Usage) HasQuotas() bool { return u.format() != 0 }
 
 // start applies the recovered limits.
 func (u *Usage) start() {

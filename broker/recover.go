@@ -357,6 +357,8 @@ func (r *recovery) install(q *recovered) {
 
 // Inspection is what a journal on disk holds.
 type Inspection struct {
+	has[Inspection, privateInspection]
+
 	Segments []journal.Segment
 	Queues   []InspectedQueue // durable ones, by vhost and name
 	Damaged  []journal.Damage
@@ -365,7 +367,7 @@ type Inspection struct {
 	Records  int64
 	Bytes    int64 // of intact records
 
-	Trashed int // messages in the trash, which Queues omits
+	trashed int // messages in the trash, which Queues omits
 
 	Unknown     []UnknownQueue // Open fails if there are any
 	Notices     []string       // see Recovery
@@ -411,7 +413,7 @@ func Inspect(o Options) (Inspection, error) {
 	slices.SortFunc(in.Queues, func(a, b InspectedQueue) int {
 		return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Name, b.Name))
 	})
-	in.Trashed = int(b.trash.account.Usage().Messages)
+	in.trashed = int(b.trash.account.Usage().Messages)
 	r.completeProvenance()
 	in.Notices, in.Definitions = r.notices, b.Snapshot()
 	in.Segments, in.Damaged = segments, append(r.replay.Damaged, r.streamDamage...)

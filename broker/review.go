@@ -11,6 +11,8 @@ import (
 // before it changes anything. A preview is thus the action itself, stopped at that point. A nil Review
 // approves every action.
 type Review struct {
+	has[Review, privateReview]
+
 	DryRun    bool   // stop the action
 	MaxLost   *int   // stop the action if it loses more messages; nil for no limit
 	Permanent bool   // a purge or a deletion bypasses the trash
@@ -21,8 +23,10 @@ type Review struct {
 	Approved, Stopped bool
 	// Predicted means that the loss happens after the action, and can differ from the report.
 	Predicted bool
-	// Expired is the part of Lost that has expired while a consumer held it. MaxLost omits it.
-	Expired int
+	// expired is the part of Lost that has expired while a consumer held it. MaxLost omits it.
+	expired int
+	// warnings are sentences about harm other than loss. An action that is not a preview has them too.
+	warnings []string
 
 	update   *PolicyUpdate        // the action, if it changes policies
 	bulk     bool                 // the action removes many queues
@@ -53,7 +57,7 @@ func (r *Review) Approve(effects ...Effect) *Error {
 	case r.Exceeded():
 		r.Stopped = true
 		return refuse(PreconditionFailed, "the action would lose %s, but the limit is %d; nothing was changed. Preview it again, or raise the limit",
-			inventory.Messages(r.Lost-r.Expired), *r.MaxLost)
+			inventory.Messages(r.Lost-r.expired), *r.MaxLost)
 	case r.DryRun:
 		r.Stopped = true
 		return refuse(PreconditionFailed, "this is a preview; nothing was changed")
@@ -64,7 +68,7 @@ func (r *Review) Approve(effects ...Effect) *Error {
 
 // Exceeded reports whether the action can lose more than MaxLost.
 func (r *Review) Exceeded() bool {
-	return r.MaxLost != nil && (r.Uncounted || r.Lost-r.Expired > *r.MaxLost)
+	return r.MaxLost != nil && (r.Uncounted || r.Lost-r.expired > *r.MaxLost)
 }
 
 // canStop is false if an action need not compute effects that are expensive.

@@ -1,6 +1,9 @@
 package broker
 
-import "github.com/firemq/firemq/broker/policy"
+import (
+	"github.com/firemq/firemq/broker/policy"
+	"github.com/firemq/firemq/internal/private"
+)
 
 // role says what a Queue is for. All roles share its lock, its consumers and its counters, and an
 // interface would add a call per message. The role is set before the queue is shared.
@@ -19,7 +22,8 @@ const (
 func (b *Broker) makeQueue(d *QueueDef, own *policy.Settings) *Queue {
 	// The journal has the groups of a stored queue's messages, so such a queue keeps them.
 	if own != nil && !d.Grouped {
-		own = b.compatibility().Declared(own)
+		compatibility := b.compatibility()
+		own = private.Of(&compatibility).Declared(own)
 	}
 	q := &Queue{b: b, vhost: d.VHost, name: d.Name, id: d.ID, autoDelete: d.AutoDelete, args: d.Args, declaredBy: d.User, own: own}
 	q.paused.Store(d.Paused)

@@ -243,7 +243,7 @@ func (s *simulation) deliversEarly() bool { return s.seed&2 != 0 }
 func (s *simulation) options() Options {
 	resident := []int64{1, 2000, 0}[s.r.IntN(3)]
 	return Options{
-		Now: s.now.Load, OnFatal: func(error) { s.failed.Store(true) }, DeliverEarly: s.deliversEarly(),
+		Now: s.now.Load, OnFatal: func(error) { s.failed.Store(true) }, deliverEarly: s.deliversEarly(),
 		Codecs: map[message.Encoding]message.Codec{message.AMQP: plainCodec{}},
 		tuning: tuning{segmentBytes: 8192, queueResident: resident, queueKeep: resident / 2, checkpointBytes: 4096},
 	}

@@ -18,7 +18,7 @@ const (
 	GuardOff
 )
 
-// guardsClients reports whether imports have the guard by default. Closes also need Rules.GuardClosing.
+// guardsClients reports whether imports have the guard by default. Closes also need Rules.guardClosing.
 func (b *Broker) guardsClients() bool {
 	return b.opt.TransferGuard != GuardOff && !b.opt.GuardOnlyTransfers
 }

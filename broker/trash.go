@@ -42,6 +42,8 @@ type TrashOptions struct {
 // Trash keeps removed messages and deleted objects for a while; see package trash. This file enforces
 // its bounds. Its exported methods can wait for the disk, so an event loop must not call them.
 type Trash struct {
+	has[Trash, privateTrash]
+
 	opt       TrashOptions // with the defaults
 	b         *Broker
 	account   trash.Account

@@ -23,7 +23,7 @@ func TestRestoreEvictsNothingOfItsSelection(t *testing.T) {
 		n.purgeAll("q")
 		n.save()
 		// Before a restore has begun, any background write could rightly cause an eviction.
-		n.b.trash.BeginRestore(n.b.trash.List(n.Conn, TrashFilter{Name: "q"}))
+		n.b.trash.beginRestore(n.b.trash.List(n.Conn, TrashFilter{Name: "q"}))
 		n.capacity.Store(n.disk.Used() + trashHeadroom + n.b.trash.Stats().Bytes - 10_000)
 		done := 0
 		for done < 1000 {
@@ -31,7 +31,7 @@ func TestRestoreEvictsNothingOfItsSelection(t *testing.T) {
 			r := n.restoreBatch(200)
 			n.b.trash.enforce()
 			release()
-			if r.Done == 0 || r.Missing != nil {
+			if r.Done == 0 || r.missing != nil {
 				t.Fatalf("after %d messages, the restore ends with %+v", done, r)
 			}
 			done += r.Done
@@ -53,7 +53,7 @@ func TestRecordOfARestoreEvictsNothing(t *testing.T) {
 	n.classic("q")
 	n.put("q", repeated(strings.Repeat("a", 1000), 1000))
 	n.purgeAll("q")
-	n.b.trash.BeginRestore(n.b.trash.List(n.Conn, TrashFilter{Name: "q"}))
+	n.b.trash.beginRestore(n.b.trash.List(n.Conn, TrashFilter{Name: "q"}))
 	n.capacity.Store(n.disk.Used() + trashHeadroom + n.b.trash.Stats().Bytes/2)
 	n.b.trash.enforce()
 	eq(t, "messages in the trash", []int64{n.b.trash.Stats().Messages}, []int64{1000})

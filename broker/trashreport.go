@@ -12,12 +12,9 @@ import (
 
 // This file compares a restore with the ledger, and lists the evictions. No lock is held.
 
-// TrashMissing is the part of a restore's selection that the trash no longer has.
-type TrashMissing = trash.Missing
-
-// BeginRestore notes the entries that a restore selects, so that repeating it finds nothing missing.
+// beginRestore notes the entries that a restore selects, so that repeating it finds nothing missing.
 // Restore calls it, but one earlier call for many entries saves a record for each.
-func (tr *Trash) BeginRestore(entries []TrashEntry) {
+func (tr *Trash) beginRestore(entries []TrashEntry) {
 	if len(entries) > 0 {
 		tr.extendGrace() // the ledger's record takes disk space too
 	}
@@ -37,7 +34,7 @@ func (tr *Trash) compare(c *Conn, f TrashFilter, a *Transfer, result *TrashResto
 		return
 	}
 	rows := tr.selectedRows(c, &f)
-	var missing TrashMissing
+	var missing trash.Missing
 	if f.ID == 0 { // the restore refuses an ID that the user may not read
 		missing.Withheld = len(tr.withheld(c, &f, func(Object) bool { return true }))
 	} else if rows == nil && result.Scanned+len(result.Objects) == 0 && !browse.Continues(a.From) {
@@ -49,7 +46,7 @@ func (tr *Trash) compare(c *Conn, f TrashFilter, a *Transfer, result *TrashResto
 
 // report adds the losses of rows to what is missing. Only a selection by ID or by time stands for an
 // action that is to be undone. Any other takes what the trash has, and gets a note.
-func (tr *Trash) report(c *Conn, f *TrashFilter, rows []trash.Row, missing TrashMissing, result *TrashRestored) {
+func (tr *Trash) report(c *Conn, f *TrashFilter, rows []trash.Row, missing trash.Missing, result *TrashRestored) {
 	undoes := f.ID != 0 || f.Since != 0
 	for i := range rows {
 		if undoes || rows[i].Early() {
@@ -60,30 +57,30 @@ func (tr *Trash) report(c *Conn, f *TrashFilter, rows []trash.Row, missing Trash
 	case !missing.Any():
 		return
 	case undoes:
-		result.Missing = &missing
+		result.missing = &missing
 	default:
 		result.note("Not everything has returned: %s.", &missing)
 	}
 	tr.markSeen(c.review, rows)
 }
 
-// TrashRange selects purges and deletions of queues, together with a filter whose ID is the first one or 0.
-type TrashRange struct {
-	Last    uint64
-	Matches func(queue string) bool
-	// FirstGone means that Knows was false for the first ID when the restore began. Entries expire in
+// trashRange selects purges and deletions of queues, together with a filter whose ID is the first one or 0.
+type trashRange struct {
+	last    uint64
+	matches func(queue string) bool
+	// firstGone means that knows was false for the first ID when the restore began. Entries expire in
 	// the order of their IDs, and leave no record.
-	FirstGone bool
+	firstGone bool
 }
 
-// Knows reports whether an ID has an entry or a record of its end, in any vhost.
-func (tr *Trash) Knows(id uint64) bool { return tr.countKnown(id, id) > 0 }
+// knows reports whether an ID has an entry or a record of its end, in any vhost.
+func (tr *Trash) knows(id uint64) bool { return tr.countKnown(id, id) > 0 }
 
-// CompareRange ends the restore of a range, and sets what is missing of it.
-func (tr *Trash) CompareRange(c *Conn, f TrashFilter, among TrashRange, result *TrashRestored) {
-	selects := func(o Object) bool { return o.Kind == inventory.Queue && among.Matches(o.Name) }
-	outside := func(id uint64) bool { return id < f.ID || id > among.Last }
-	missing := TrashMissing{Unknown: among.FirstGone}
+// compareRange ends the restore of a range, and sets what is missing of it.
+func (tr *Trash) compareRange(c *Conn, f TrashFilter, among trashRange, result *TrashRestored) {
+	selects := func(o Object) bool { return o.Kind == inventory.Queue && among.matches(o.Name) }
+	outside := func(id uint64) bool { return id < f.ID || id > among.last }
+	missing := trash.Missing{Unknown: among.firstGone}
 	var rows []trash.Row
 	for _, reason := range []trash.Reason{trash.Purged, trash.Deleted} {
 		if f.Reason != 0 && f.Reason != reason {
@@ -94,14 +91,14 @@ func (tr *Trash) CompareRange(c *Conn, f TrashFilter, among TrashRange, result *
 		missing.Withheld += len(slices.DeleteFunc(tr.withheld(c, part, selects), outside))
 	}
 	summary, found := tr.ledger().Summary(c.vhost.name)
-	overlaps := found && f.ID != 0 && summary.ID >= f.ID && summary.From <= among.Last
-	if overlaps && tr.countKnown(f.ID, among.Last) <= among.Last-f.ID {
+	overlaps := found && f.ID != 0 && summary.ID >= f.ID && summary.From <= among.last
+	if overlaps && tr.countKnown(f.ID, among.last) <= among.last-f.ID {
 		rows = append(rows, summary)
 	}
 	tr.report(c, &f, rows, missing, result)
 }
 
-// countKnown counts the IDs of a range for Knows.
+// countKnown counts the IDs of a range for knows.
 func (tr *Trash) countKnown(first, last uint64) uint64 {
 	known := map[uint64]bool{}
 	for _, e := range tr.Entries(TrashFilter{}) {
@@ -164,7 +161,7 @@ func (tr *Trash) markSeen(review *Review, rows []trash.Row) {
 
 // missingOfVHost returns what has left the deletion of a vhost, or nil. An ID of 0 selects the newest
 // deletion with a loss of its own.
-func (tr *Trash) missingOfVHost(name string, id uint64, review *Review) *TrashMissing {
+func (tr *Trash) missingOfVHost(name string, id uint64, review *Review) *trash.Missing {
 	rows := tr.ledger().List(func(r *trash.Row) bool { return r.VHost == name && !r.Summary })
 	for i := len(rows) - 1; i >= 0 && id == 0; i-- {
 		if rows[i].Kind == inventory.VHost {
@@ -180,18 +177,18 @@ func (tr *Trash) missingOfVHost(name string, id uint64, review *Review) *TrashMi
 	return &missing
 }
 
-// TrashEviction is a purge or a deletion that a bound of the trash has evicted, at least in part.
-type TrashEviction struct {
+// trashEviction is a purge or a deletion that a bound of the trash has evicted, at least in part.
+type trashEviction struct {
 	Object
 	ID           uint64
 	At           int64 // Unix ms
 	VHostDeleted bool  // only administrators may see it
-	Missing      TrashMissing
+	Missing      trash.Missing
 }
 
-// Evictions returns those that no restore has reported yet, oldest first. With a connection, it returns
+// evictions returns those that no restore has reported yet, oldest first. With a connection, it returns
 // the ones in its vhost whose source the user may read. With nil, it checks no permission.
-func (tr *Trash) Evictions(c *Conn) (list []TrashEviction) {
+func (tr *Trash) evictions(c *Conn) (list []trashEviction) {
 	var rows []trash.Row
 	if c == nil {
 		rows = tr.ledger().List((*trash.Row).Early)
@@ -201,7 +198,7 @@ func (tr *Trash) Evictions(c *Conn) (list []TrashEviction) {
 	now := tr.now()
 	for i, r := range rows {
 		if r.Early() && !r.Seen && r.Until > now {
-			list = append(list, TrashEviction{r.Source(), r.ID, r.At, r.Sealed(), trash.MissingOf(rows[i : i+1])})
+			list = append(list, trashEviction{r.Source(), r.ID, r.At, r.Sealed(), trash.MissingOf(rows[i : i+1])})
 		}
 	}
 	return list

@@ -23,8 +23,8 @@ func (n *dirNode) undo(name string, id uint64) (done int, missing string) {
 	n.test.Helper()
 	r, e := n.tryUndelete(TrashFilter{Name: name, ID: id}, "")
 	n.ok(e)
-	if r.Missing != nil {
-		missing = r.Missing.String()
+	if r.missing != nil {
+		missing = r.missing.String()
 	}
 	return r.Done, missing
 }
@@ -44,10 +44,10 @@ func TestUndoOfAnEvictedDeletionSaysWhatIsMissing(t *testing.T) {
 		n.deleteStream("q")
 		n.squeeze(0)
 		interrupt()
-		n.same("evictions", len(n.b.trash.Evictions(n.Conn)), 1)
+		n.same("evictions", len(n.b.trash.evictions(n.Conn)), 1)
 		for range 2 {
 			n.expectUndo("q", 1, 0, "lost 300 messages of the selection, because free disk space was low")
-			n.same("evictions after the report", len(n.b.trash.Evictions(n.Conn)), 0)
+			n.same("evictions after the report", len(n.b.trash.evictions(n.Conn)), 0)
 			interrupt()
 		}
 	})
@@ -80,7 +80,7 @@ func TestUndoTellsErasedRestoredAndUnknownEntriesApart(t *testing.T) {
 		n.expectUndo("q", 1, 0, "lost 2 messages of the selection, because the entry was erased")
 		n.expectUndo("q", 2, 0, "")
 		n.expectUndo("q", 3, 0, "no such entry")
-		n.same("evictions", n.b.trash.Evictions(nil), "[]")
+		n.same("evictions", n.b.trash.evictions(nil), "[]")
 
 		n.purgeAll("q")
 		n.same("the next ID", n.b.trash.Entries(TrashFilter{})[0].ID, 3)
@@ -109,7 +109,7 @@ func TestUndoOfAnEvictedStreamAndVHost(t *testing.T) {
 		n.deleteVHost()
 		n.squeeze(0)
 		interrupt()
-		n.same("missing", n.undeleteVHost(0).Missing.Messages, 2)
+		n.same("missing", n.undeleteVHost(0).missing.Messages, 2)
 	})
 }
 
@@ -125,7 +125,7 @@ func TestLossesAreHiddenFromANewVHostOfThatName(t *testing.T) {
 		n.reconnect()
 		interrupt()
 		for range 2 {
-			n.same("missing, and evictions", []any{n.missingOfRange(1, math.MaxUint64), n.b.trash.Evictions(n.Conn)}, "[<nil> []]")
+			n.same("missing, and evictions", []any{n.missingOfRange(1, math.MaxUint64), n.b.trash.evictions(n.Conn)}, "[<nil> []]")
 			n.deleteVHost()
 			interrupt()
 			n.undeleteVHost(n.b.trash.account.LastID())
@@ -147,7 +147,7 @@ func TestRangeOfIDsCountsEvictedEmptyQueues(t *testing.T) {
 	n.kill()
 	missing := n.missingOfRange(1, count)
 	n.same("kept and missing", len(n.b.trash.Entries(TrashFilter{}))+missing.Objects, count)
-	n.same("evictions of reply queues", n.b.trash.Evictions(nil), "[]")
+	n.same("evictions of reply queues", n.b.trash.evictions(nil), "[]")
 }
 
 func TestUndoByTimeIncludesTheBoundOfAQueue(t *testing.T) {
@@ -158,16 +158,16 @@ func TestUndoByTimeIncludesTheBoundOfAQueue(t *testing.T) {
 	n.restart()
 	f := TrashFilter{Name: "q", Reason: trash.MaxLength, Since: n.clock.Load()}
 	r := n.restoreMessages(f, Transfer{To: "out"})
-	eq(t, "restored and missing", []int{r.Done + r.Missing.Messages}, []int{50})
-	if r = n.restoreMessages(TrashFilter{Name: "q"}, Transfer{To: "out"}); r.Missing != nil {
-		t.Errorf("a restore of whatever is there misses %+v", r.Missing)
+	eq(t, "restored and missing", []int{r.Done + r.missing.Messages}, []int{50})
+	if r = n.restoreMessages(TrashFilter{Name: "q"}, Transfer{To: "out"}); r.missing != nil {
+		t.Errorf("a restore of whatever is there misses %+v", r.missing)
 	}
 }
 
-func (n *dirNode) missingOfRange(first, last uint64) *TrashMissing {
+func (n *dirNode) missingOfRange(first, last uint64) *trash.Missing {
 	var result TrashRestored
-	n.b.trash.CompareRange(n.Conn, TrashFilter{ID: first}, TrashRange{Last: last, Matches: func(string) bool { return true }}, &result)
-	return result.Missing
+	n.b.trash.compareRange(n.Conn, TrashFilter{ID: first}, trashRange{last: last, matches: func(string) bool { return true }}, &result)
+	return result.missing
 }
 
 func TestReplyQueuesDoNotFailACompleteUndo(t *testing.T) {
@@ -195,7 +195,7 @@ func TestUndoOfAVHostCountsAnOversizedStream(t *testing.T) {
 		n.must(n.b.store.Sync(n.b.topo.pos))
 		interrupt()
 		preview, _ := n.b.trash.RestoreVHost("/", 0, &Review{DryRun: true})
-		n.same("missing in the preview", preview.Missing.Messages, 300)
-		n.same("missing", n.undeleteVHost(0).Missing.Messages, 300)
+		n.same("missing in the preview", preview.missing.Messages, 300)
+		n.same("missing", n.undeleteVHost(0).missing.Messages, 300)
 	})
 }

@@ -16,11 +16,13 @@ import (
 
 // TrashRestored is the result of one request of a restore.
 type TrashRestored struct {
+	has[TrashRestored, privateTrashRestored]
+
 	Transferred
 	Objects []Object // that the request has created again
 	Notes   []string // sentences, such as one for each binding that could not be restored
-	// Missing is set by the last request of a restore by ID or by time, if the trash has lost a part of it.
-	Missing *TrashMissing
+	// missing is set by the last request of a restore by ID or by time, if the trash has lost a part of it.
+	missing *trash.Missing
 }
 
 // trashReader is the trash of one name, as the source of a browser or a transfer.
@@ -132,7 +134,7 @@ func (tr *Trash) Restore(c *Conn, f TrashFilter, a *Transfer) (TrashRestored, *E
 		return TrashRestored{Transferred: Transferred{Page: Page{Next: a.From}}}, e
 	}
 	if !browse.Continues(a.From) && !c.review.isDryRun() {
-		tr.BeginRestore(tr.List(c, f))
+		tr.beginRestore(tr.List(c, f))
 	}
 	result, e := tr.restore(c, f, a)
 	previewed := c.review != nil && c.review.Stopped
@@ -140,7 +142,7 @@ func (tr *Trash) Restore(c *Conn, f TrashFilter, a *Transfer) (TrashRestored, *E
 	if !result.More && (e == nil || previewed || sourceGone) {
 		tr.compare(c, f, a, &result)
 	}
-	if m := result.Missing; sourceGone && m != nil && !m.Unknown {
+	if m := result.missing; sourceGone && m != nil && !m.Unknown {
 		e = refuse(NotFound, "cannot restore %s: %s", queueName(f.Name, c.vhost.name), m)
 	}
 	return result, e

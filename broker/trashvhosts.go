@@ -25,8 +25,8 @@ func (tr *Trash) EmptyVHost(name string, id uint64, r *Review) (messages int, e 
 	return tr.eraseVHosts(vhosts, r)
 }
 
-// EmptyVHosts is EmptyVHost for all deleted vhosts. It also succeeds if there are none.
-func (tr *Trash) EmptyVHosts(r *Review) (vhosts, messages int, e *Error) {
+// emptyVHosts is EmptyVHost for all deleted vhosts. It also succeeds if there are none.
+func (tr *Trash) emptyVHosts(r *Review) (vhosts, messages int, e *Error) {
 	tr.b.vhostChange.Lock()
 	defer tr.b.vhostChange.Unlock()
 	all := tr.objects("", func(o *deleted.Object) bool { return isDeletedVHost(o) && o.Within == 0 })

@@ -20,10 +20,10 @@ func TestEmptyVHostsSparesTheRestOfTheTrash(t *testing.T) {
 		}
 		deleteQueue("present")
 		interrupt()
-		_, _, e := n.b.trash.EmptyVHosts(&Review{MaxLost: new(8)})
+		_, _, e := n.b.trash.emptyVHosts(&Review{MaxLost: new(8)})
 		n.fails(e, "would lose 9 messages")
 		for _, want := range []string{"[3 9]", "[0 0]"} {
-			vhosts, messages, e := n.b.trash.EmptyVHosts(nil)
+			vhosts, messages, e := n.b.trash.emptyVHosts(nil)
 			n.ok(e)
 			n.same("erased", []int{vhosts, messages}, want)
 			interrupt()

@@ -309,7 +309,7 @@ func (tr *Trash) RestoreVHost(name string, id uint64, r *Review) (result TrashRe
 		e = tr.refillVHost(o, &result)
 	}
 	if o != nil && !result.More {
-		result.Missing = tr.missingOfVHost(name, o.ID, r)
+		result.missing = tr.missingOfVHost(name, o.ID, r)
 	}
 	return result, e
 }

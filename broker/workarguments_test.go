@@ -8,7 +8,7 @@ import (
 )
 
 func (n *testNode) ignoreWorkArguments(ignore bool) {
-	n.rules.IgnoreWorkQueueArguments = ignore
+	n.rules.ignoreWorkQueueArguments = ignore
 	n.restart()
 }
 

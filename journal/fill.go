@@ -54,28 +54,15 @@ func (c *chunk) prefetchHead(size int) {
 }
 
 // UnlockAndFill is Unlock, and then completes the reserved records. Their commit waits for that.
-func (j *Journal) UnlockAndFill(f *Fill) { j.UnlockAndFillLate(f).Send() }
+func (j *Journal) UnlockAndFill(f *Fill) { j.unlockAndFillLate(f).Send() }
 
-// Wakeup starts a commit. The zero value has nothing to start.
-type Wakeup struct{ writer *procs.Event }
-
-// Owed reports whether the journal's writer sleeps until Send is called.
-func (w Wakeup) Owed() bool { return w.writer != nil }
-
-// Send must be called exactly once if the wakeup is Owed.
-func (w Wakeup) Send() {
-	if w.writer != nil {
-		w.writer.Signal()
-	}
-}
-
-// UnlockAndFillLate is UnlockAndFill for a caller with brief work that the journal's writer should not
+// unlockAndFillLate is UnlockAndFill for a caller with brief work that the journal's writer should not
 // preempt. No commit may start before the caller sends the result, so it must not wait for one.
-func (j *Journal) UnlockAndFillLate(f *Fill) Wakeup {
+func (j *Journal) unlockAndFillLate(f *Fill) procs.Wakeup {
 	f.bytes = 0
 	if len(f.records) == 0 {
 		j.endAppend()
-		return Wakeup{j.unlockForWriter()}
+		return procs.Wakeup{Event: j.unlockForWriter()}
 	}
 	filling := j.filling
 	filling.Add(1)
@@ -92,5 +79,5 @@ func (j *Journal) UnlockAndFillLate(f *Fill) Wakeup {
 	if cap(f.records) > keptFills {
 		f.records = nil
 	}
-	return Wakeup{writer} // not sent earlier, because it could preempt this thread only to wait for it
+	return procs.Wakeup{Event: writer} // not sent earlier, because it could preempt this thread only to wait for it
 }

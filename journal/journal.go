@@ -153,6 +153,8 @@ var (
 
 // Journal is an open log. See the package comment for who may call what.
 type Journal struct {
+	has[Journal, journalView]
+
 	o       Options // immutable
 	segSize int64   // immutable after Open, as are shift and limit
 	shift   uint    // position >> shift is a segment's number

@@ -63,6 +63,8 @@ type transport interface {
 // Its locks are outbox.mu for staging, ctl for reading and closing, and the write lock of the gnet
 // transport for system calls of the sending side. None is taken under another of them.
 type Conn struct {
+	has[Conn, connView]
+
 	srv           *Server   // immutable
 	meter         *meter    // of who reads; the reader's
 	tr            transport // immutable
@@ -71,7 +73,7 @@ type Conn struct {
 	index         int       // in srv.conns, -1 when not in it; guarded by srv.mu
 
 	ticket atomic.Pointer[admission.Ticket] // nil after EndAdmission
-	keeper atomic.Pointer[keeper]           // nil before KeepInput
+	keeper atomic.Pointer[keeper]           // nil before keepInput
 
 	// Written before the session exists, then immutable.
 	handshakeCost time.Duration // see Options.ShortLived

@@ -11,9 +11,8 @@ import (
 	"github.com/firemq/firemq/pool"
 )
 
-// KeepInput lets the session process its waiting input after the client has closed the connection.
-// Its types are internal to FireMQ.
-func (c *Conn) KeepInput(s drain.Session) drain.Input {
+// keepInput lets the session process its waiting input after the client has closed the connection.
+func (c *Conn) keepInput(s drain.Session) drain.Input {
 	k := c.keeper.Load()
 	if k == nil {
 		k = &keeper{conn: c}

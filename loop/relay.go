@@ -81,7 +81,7 @@ func (r *relay) OnData(b []byte) (n, want int) {
 		r.conn.Pause(relayPause)
 	}
 	if r.upload != nil {
-		r.conn.KeepInput(&r.drain)
+		r.conn.keepInput(&r.drain)
 	}
 	r.startUpload()
 	return len(b), 0

@@ -74,6 +74,8 @@ const logPause = 10 * time.Second
 
 // Server owns listeners, connections and the goroutines that serve them.
 type Server struct {
+	has[Server, serverView]
+
 	opt      Options         // immutable; maxConns is what counts of MaxConns
 	engine   engine          // immutable; nil: goroutines alone
 	gate     *admission.Gate // immutable

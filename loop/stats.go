@@ -47,8 +47,8 @@ func (s *Server) Stats() Stats {
 	return st
 }
 
-// Busy returns the sum of LoopStats.Busy over the event loops. Unlike Stats, it visits no connection.
-func (s *Server) Busy() (total time.Duration) {
+// busy returns the sum of LoopStats.Busy over the event loops. Unlike Stats, it visits no connection.
+func (s *Server) busy() (total time.Duration) {
 	for i := range s.loops {
 		total += s.loops[i].stats().Busy
 	}

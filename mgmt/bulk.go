@@ -12,6 +12,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/pattern"
 	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -80,7 +81,7 @@ func removeQueues(deletes bool) func(*request, input[ops.QueuePattern]) error {
 type bulkCursor struct {
 	id        uint64
 	inner     string
-	firstGone bool // see broker.TrashRange
+	firstGone bool // see trashRange in package broker
 }
 
 const firstGoneMark = "-"
@@ -145,13 +146,13 @@ func (r *request) restoreQueues(in *ops.TrashRestore, f broker.TrashFilter) erro
 		return err
 	}
 	if f.ID != 0 && at.id == 0 {
-		at.firstGone = !r.trash().Knows(f.ID)
+		at.firstGone = !private.Of(r.trash()).Knows(f.ID)
 	}
 	total, began := new(api.Transferred), time.Now()
 	var restored broker.TrashRestored
 	err = r.act(func(c *broker.Conn) error {
 		if !r.isPreview() {
-			r.trash().BeginRestore(entries)
+			private.Of(r.trash()).BeginRestore(entries)
 		}
 		for _, entry := range entries {
 			if entry.ID != at.id {
@@ -179,8 +180,8 @@ func (r *request) restoreQueues(in *ops.TrashRestore, f broker.TrashFilter) erro
 			}
 		}
 		expr, _ := pattern.Compile(f.Name) // matchingEntries has checked it
-		r.trash().CompareRange(c, f, broker.TrashRange{Last: last, Matches: expr.MatchString, FirstGone: at.firstGone}, &restored)
-		setMissing(total, restored.Missing)
+		private.Of(r.trash()).CompareRange(c, f, last, expr.MatchString, at.firstGone, &restored)
+		setMissing(total, &restored)
 		return nil
 	})
 	total.Cursor, total.Restored = at.String(), restoredOf(&restored)

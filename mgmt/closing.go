@@ -9,6 +9,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/internal/private"
 )
 
 // closeConnections closes the connections, unless the caller or the broker's settings ask for a guard
@@ -34,14 +35,14 @@ func (r *request) closeConnections(input input[ops.CloseReason], conns ...broker
 			fix += ". The broker's setting compat.guard_closing asks for this check"
 		}
 	case r.review.Exceeded() && len(conns) > 1:
-		cause = fmt.Sprintf("closing would lose %d of the messages, but the limit is %d", r.review.Lost-r.review.Expired, *r.review.MaxLost)
+		cause = fmt.Sprintf("closing would lose %d of the messages, but the limit is %d", r.review.Lost-private.Of(r.review).Expired(), *r.review.MaxLost)
 		if r.review.Uncounted {
 			cause = "the loss cannot be counted"
 		}
 		fix = "Preview the close again, and then raise or omit the limit"
 	}
 	if cause != "" {
-		closable := r.review.Closable(r.s.opt.Broker, conns, allowDrops)
+		closable := private.Of(r.review).Closable(r.s.opt.Broker, conns, allowDrops)
 		closeAll(closable, in.Reason)
 		if len(closable) > 0 { // other requests are audited only on success
 			r.auditDetails = append(r.auditDetails, "completed", false, "connections", len(closable))

@@ -22,7 +22,7 @@ func (s *Server) cluster() status.Cluster {
 	return status.Cluster{Leader: name, Self: name, Serving: true, Nodes: []status.Node{{
 		Name: name, Role: status.Leader, Reachable: true,
 		Resources: status.Resources{
-			RabbitMQName: s.opt.RabbitMQName, Version: s.opt.Version, UptimeMillis: time.Since(s.started).Milliseconds(),
+			RabbitMQName: s.opt.rabbitMQName, Version: s.opt.Version, UptimeMillis: time.Since(s.started).Milliseconds(),
 			Memory: int64(m.Resident), MemoryLimit: int64(m.MemoryLimit), MemoryAlarm: m.MemoryAlarm,
 			DiskFree: int64(m.DiskFree), DiskFreeLimit: int64(m.DiskLimit), DiskAlarm: m.DiskAlarm,
 			InodeAlarm: m.InodeAlarm, InodesFree: m.InodesFree,

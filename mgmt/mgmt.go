@@ -39,6 +39,8 @@ import (
 
 // Options configure the listener.
 type Options struct {
+	has[Options, optionsView]
+
 	Broker  *broker.Broker
 	Version string
 	Log     *slog.Logger // nil: discarded
@@ -56,10 +58,10 @@ type Options struct {
 	Storage   func() Storage    // the state of the data directory; nil: not known
 	Cluster   Cluster           // nil: standalone. Otherwise see SetBroker.
 
-	// RabbitMQName, if set, replaces Node in responses. Requests may use either name.
-	RabbitMQName string
-	// AMQPPorts, unless nil, refuses a request whose header FireMQ-AMQP-Port names another port.
-	AMQPPorts []int
+	// rabbitMQName, if set, replaces Node in responses. Requests may use either name.
+	rabbitMQName string
+	// amqpPorts, unless nil, refuses a request whose header FireMQ-AMQP-Port names another port.
+	amqpPorts []int
 
 	// Transfer moves the cluster's leadership to a node, or to the best one for "", and returns the
 	// new leader. It is called on any node. nil: standalone.

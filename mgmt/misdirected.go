@@ -13,11 +13,11 @@ import (
 // host. A tool that guesses the management port must not change whichever broker has that port.
 func (s *Server) isAddressee(c *fasthttp.RequestCtx) bool {
 	wanted := c.Request.Header.Peek(ops.AMQPPortHeader)
-	if len(wanted) == 0 || s.opt.AMQPPorts == nil || tunnelOf(c) != nil { // the entry node has checked it
+	if len(wanted) == 0 || s.opt.amqpPorts == nil || tunnelOf(c) != nil { // the entry node has checked it
 		return true
 	}
 	port, err := strconv.Atoi(string(wanted))
-	if err == nil && slices.Contains(s.opt.AMQPPorts, port) {
+	if err == nil && slices.Contains(s.opt.amqpPorts, port) {
 		return true
 	}
 	c.Response.Header.Set(noSniff, "nosniff")

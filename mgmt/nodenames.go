@@ -12,8 +12,8 @@ const nodePrefix = status.NodePrefix
 
 // node returns this node's name in responses.
 func (s *Server) node() string {
-	if s.opt.Cluster == nil || s.opt.RabbitMQName == "" {
-		return cmp.Or(s.opt.RabbitMQName, s.opt.Node)
+	if s.opt.Cluster == nil || s.opt.rabbitMQName == "" {
+		return cmp.Or(s.opt.rabbitMQName, s.opt.Node)
 	}
 	view := s.opt.Cluster.Status() // it replaces a name that several members have
 	return view.FullName(view.Self)

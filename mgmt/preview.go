@@ -8,6 +8,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -73,7 +74,7 @@ func (r *request) handleReviewed() error {
 	}
 	if err == nil {
 		r.offerUndo(before)
-		r.warn(api.WarningHeader, r.review.Warnings)
+		r.warn(api.WarningHeader, private.Of(r.review).Warnings())
 	}
 	return err
 }
@@ -84,8 +85,8 @@ func (r *request) showPreview() error {
 	p.Lost, p.AtRisk, p.Omitted = r.review.Lost, r.review.AtRisk, omitted
 	p.Undo, _ = r.reviewedUndo()
 	p.Uncounted = r.review.Uncounted
-	p.Warnings = r.review.Warnings
-	p.Expired = r.review.Expired
+	p.Warnings = private.Of(r.review).Warnings()
+	p.Expired = private.Of(r.review).Expired()
 	p.Effects = make([]api.Effect, len(effects))
 	for i, e := range effects {
 		p.Effects[i] = api.Effect{

@@ -9,6 +9,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/mgmt/internal/jsonview"
 	"github.com/firemq/firemq/mgmt/internal/stats"
@@ -150,7 +151,7 @@ func (r *request) queue(w *stats.View, q *broker.Queue, need jsonview.Parts) api
 		if v.Retry.Enabled() || v.Type == policy.Quorum {
 			shown.DelayedRetry = v.Retry.String()
 		}
-		shown.DeliverEarly = v.DeliversEarly
+		shown.DeliverEarly = private.Of(&v).DeliversEarly()
 		showWorkQueue(&shown, &v)
 		showTypeFields(&shown, &v)
 	}

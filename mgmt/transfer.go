@@ -149,7 +149,7 @@ func transferredOf(done *broker.TrashRestored, reason *broker.Error) *api.Transf
 	if reason != nil {
 		v.Reason = reason.Text
 	}
-	setMissing(v, done.Missing)
+	setMissing(v, done)
 	return v
 }
 

@@ -8,7 +8,9 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/ops"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/mgmt/api"
+	"github.com/firemq/firemq/mgmt/internal/findings"
 )
 
 var (
@@ -173,7 +175,8 @@ func restoredOf(done *broker.TrashRestored) *api.Restored {
 }
 
 // setMissing also sets Reason, which is how clients of earlier releases recognize an incomplete action.
-func setMissing(result *api.Transferred, m *broker.TrashMissing) {
+func setMissing(result *api.Transferred, restored *broker.TrashRestored) {
+	m := private.Of(restored).Missing()
 	if m == nil || !m.Any() {
 		return
 	}
@@ -182,19 +185,24 @@ func setMissing(result *api.Transferred, m *broker.TrashMissing) {
 }
 
 // readableEvictions returns the early evictions that the user may see.
-func (r *request) readableEvictions() (list []broker.TrashEviction) {
-	listed := map[string]bool{}
-	for _, e := range r.trash().Evictions(nil) {
+func (r *request) readableEvictions() (list []findings.Eviction) {
+	trash, listed := private.Of(r.trash()), map[string]bool{}
+	all := trash.Evictions(nil)
+	readable := all[:0:0]
+	for _, e := range all {
 		switch {
 		case e.VHostDeleted && r.user.HasTag(tagAdministrator):
-			list = append(list, e)
+			readable = append(readable, e)
 		case !e.VHostDeleted && !listed[e.VHost]:
 			listed[e.VHost] = true
 			if c, refused := r.connectTo(e.VHost); refused == nil {
-				list = append(list, r.trash().Evictions(c)...)
+				readable = append(readable, trash.Evictions(c)...)
 				c.Close()
 			}
 		}
+	}
+	for _, e := range readable {
+		list = append(list, findings.Eviction{Object: e.Object, ID: e.ID, At: e.At, What: e.Missing.What(), Why: e.Missing.Why()})
 	}
 	return list
 }
@@ -230,7 +238,7 @@ func emptyVHosts(r *request, input input[ops.AllDeletedVHosts]) error {
 	if !in.All {
 		return badRequest(`nothing is selected: add "all": true`)
 	}
-	vhosts, messages, e := r.trash().EmptyVHosts(r.review)
+	vhosts, messages, e := private.Of(r.trash()).EmptyVHosts(r.review)
 	if e != nil {
 		return refusal(e)
 	}

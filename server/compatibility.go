@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/server/internal/compat"
 )
 
@@ -43,7 +44,7 @@ func (c *Config) applyLevel() {
 // warnOfClosingGuard reports a guard that the operator has asked for, and that another setting turns off.
 func (c *Config) warnOfClosingGuard() {
 	i := c.at("guard-closing")
-	if !c.Options.Rules.GuardClosing || c.values[i].source == byLevel {
+	if !*private.Of(&c.Options.Rules).GuardClosing() || c.values[i].source == byLevel {
 		return
 	}
 	for _, other := range []struct {

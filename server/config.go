@@ -139,7 +139,7 @@ var baseSettings = []Setting{
 	{
 		Flag: "deliver-early", Section: "storage", Key: "deliver_early", Default: "false", kind: boolean,
 		Help:  "deliver a queue's messages before their fsync, so that a crash can undo a delivered message; confirms still follow the fsync",
-		apply: field(func(c *Config) *bool { return &c.Options.DeliverEarly }, parseBool),
+		apply: field(func(c *Config) *bool { return &c.Options.deliverEarly }, parseBool),
 	},
 	{
 		Flag: "ephemeral", Section: "storage", Key: "ephemeral", Default: "false", kind: boolean,

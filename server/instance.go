@@ -10,6 +10,7 @@ import (
 	"github.com/firemq/firemq/broker/datadir"
 	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/internal/points"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/session/kafka"
 	"github.com/firemq/firemq/session/mqtt"
 )
@@ -45,8 +46,9 @@ func (s *Server) brokerOptions() broker.Options {
 		DiskFreeLimit: func() int64 { return s.Resources().DiskFreeLimit },
 		FreeInodes:    s.freeInodes, KafkaProducerExpiry: s.opt.Kafka.ProducerExpiry,
 		KafkaSuperStreamKeys: s.opt.Kafka.SuperStreamKeys, MQTTKeepOversized: s.opt.MQTT.KeepOversized,
-		CommitBacklog: s.opt.commitBacklog(), DeliverEarly: s.opt.DeliverEarly,
+		CommitBacklog: s.opt.commitBacklog(),
 	}
+	private.Of(&o).SetDeliverEarly(s.opt.deliverEarly)
 	if s.spans != nil {
 		o.Tracer = s.spans
 	}

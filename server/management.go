@@ -6,6 +6,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/adminsock"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/mgmt"
 	"github.com/firemq/firemq/session/kafka"
@@ -14,7 +15,8 @@ import (
 // listenHTTP binds the management and metrics listeners. It closes o.Admin if it fails.
 func (s *Server) listenHTTP(o mgmt.Options) (err error) {
 	o.MetricsPerObject, o.Node = s.opt.MetricsPerObject, s.nodeName()
-	o.RabbitMQName = s.rabbitMQName()
+	private.Of(&o).SetRabbitMQName(s.rabbitMQName())
+	private.Of(&o).SetAMQPPorts(s.amqpPorts())
 	if !s.opt.Ephemeral {
 		o.Archive, o.Offload = s.backup, s.offloadStatus
 	}

@@ -62,8 +62,8 @@ type Options struct {
 	NoSync    bool   // confirm after the write to the OS, without waiting for the disk
 	// CommitBacklog is the setting storage.commit_backlog; 0: auto, negative: off.
 	CommitBacklog time.Duration
-	// DeliverEarly lets queues deliver a message before its fsync, unless a policy says otherwise.
-	DeliverEarly bool
+	// deliverEarly lets queues deliver a message before its fsync, unless a policy says otherwise.
+	deliverEarly bool
 	// Bucket configures continuous backup to object storage.
 	Bucket BucketOptions
 	Trash  TrashOptions

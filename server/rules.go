@@ -9,6 +9,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/pattern"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/internal/quota"
 	"github.com/firemq/firemq/server/internal/rabbitconf"
 )
@@ -47,12 +48,12 @@ var ruleSettings = []Setting{
 	{
 		Flag: "guard-closing", Section: "compat", Key: "guard_closing", Default: "false", kind: boolean,
 		Help:  "refuse to close a connection if a queue would drop its requeued messages, unless the request allows drops",
-		apply: field(func(c *Config) *bool { return &c.Options.Rules.GuardClosing }, parseBool),
+		apply: field(func(c *Config) *bool { return private.Of(&c.Options.Rules).GuardClosing() }, parseBool),
 	},
 	{
 		Flag: "ignore-work-queue-arguments", Section: "compat", Key: "ignore_work_queue_arguments", Default: "false", kind: boolean,
 		Help:  "store and ignore the queue arguments x-delivery-rate, x-delivery-burst, x-max-unacked, x-group-by and x-group-concurrency",
-		apply: field(func(c *Config) *bool { return &c.Options.Rules.IgnoreWorkQueueArguments }, parseBool),
+		apply: field(func(c *Config) *bool { return private.Of(&c.Options.Rules).IgnoreWorkQueueArguments() }, parseBool),
 	},
 	countLimit("vhosts", "vhosts", func(c *Config) *int { return &c.Options.Rules.MaxVHosts }),
 	countLimit("queues", "queues in all vhosts", func(c *Config) *int { return &c.Options.Rules.MaxQueues }),

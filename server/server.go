@@ -196,7 +196,7 @@ func (s *Server) listen() error {
 	return s.listenHTTP(mgmt.Options{
 		Broker: s.Broker(), Version: s.opt.Version, Log: s.part("http"), Fire: ws, Data: data, Listeners: s.ports, Resources: s.resources,
 		Spans: s.spanStats, Network: s.network, Control: s, Storage: s.storage, MaxSockets: s.sockets.http,
-		ReserveSocket: s.loop.ReserveSocket, Admission: s.loop.Admission, Admin: admin, AMQPPorts: s.amqpPorts(),
+		ReserveSocket: s.loop.ReserveSocket, Admission: s.loop.Admission, Admin: admin,
 	})
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/datadir"
 	"github.com/firemq/firemq/internal/bytesize"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -90,7 +91,7 @@ func (s *Server) configureTrash(dir *datadir.Dir, o *broker.Options) {
 	case keep > 0:
 		dir.Trash = datadir.TrashOn
 	case keep == 0 && s.opt.Trash.inherit:
-		dir.Trash = datadir.TrashIfUsed
+		private.Of(dir).InheritTrash()
 	case keep == 0:
 		dir.Trash = datadir.TrashIfNew
 	}

@@ -126,7 +126,7 @@ func TestStageShares(t *testing.T) {
 	traces := "Type: cpu\n"
 	for _, stack := range []string{
 		"10ms journal.(*Journal).step",
-		"10ms journal.(*Journal).UnlockAndFill\nstore.(*Store).Append",
+		"10ms journal.(*Journal).unlockAndFillLate\nstore.(*Store).Append",
 		"10ms store.(*Store).Append\ngnet/v2.(*eventloop).run",
 		"10ms commit.(*Workers[go.shape.*uint8]).encodeShare\ncommit.(*Notifier[go.shape.*uint8,go.shape.*uint8]).pass",
 		"30ms commit.(*Workers[go.shape.*uint8]).encodeShare",

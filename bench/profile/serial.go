@@ -25,7 +25,7 @@ var stages = []struct {
 	frame  string
 }{
 	{"journal: write and fsync", true, "journal.(*Journal).step"},
-	{"journal: copy and checksum outside its lock", false, "journal.(*Journal).UnlockAndFill"},
+	{"journal: copy and checksum outside its lock", false, "journal.(*Journal).unlockAndFillLate"},
 	// An upper bound, because the function also does some work outside the lock.
 	{"journal: append under its lock", true, "store.(*Store).Append"},
 	// This includes the first share, and no worker's share has more connections.

@@ -24,6 +24,7 @@ import (
 	"github.com/firemq/firemq/internal/backup"
 	"github.com/firemq/firemq/internal/dataformat"
 	"github.com/firemq/firemq/internal/offload"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/internal/shell"
 	"github.com/firemq/firemq/internal/vfs"
 	"github.com/firemq/firemq/journal"
@@ -44,6 +45,8 @@ const (
 
 // Dir is a data directory. The caller holds its lock.
 type Dir struct {
+	has[Dir, dirView]
+
 	FS   vfs.FS
 	Path string
 	// Decoded is optional. Open takes it over and sets the field to nil.
@@ -185,7 +188,7 @@ func (d *Dir) Open(o broker.Options) (*broker.Broker, broker.Recovery, error) {
 			log.Error("cannot raise the data format; an earlier release cannot read the trash", "error", err)
 		}
 	}
-	if format := b.Usage().Format(); marker.Format < format { // likewise, or definitions.json was edited
+	if format := private.Of(b.Usage()).Format(); marker.Format < format { // likewise, or definitions.json was edited
 		if err := d.enableFormat(format); err != nil {
 			log.Error("cannot raise the data format; an earlier release would ignore the limits of vhosts and users", "error", err)
 		}
@@ -217,10 +220,10 @@ func (d *Dir) configure(o *broker.Options, src *source, marker dataformat.Marker
 	d.marker = marker
 	o.EnableACLs = d.enableACLs
 	o.EnableQuotas = d.enableQuotas
-	o.EnableConsumerLimit = d.enableConsumerLimit
+	private.Of(o).SetEnableConsumerLimit(d.enableConsumerLimit)
 	o.EnableWorkQueues = d.enableWorkQueues
-	o.EnableEarlyDelivery = d.enableEarlyDelivery
-	o.EnableRequiredGroupKey = d.enableRequiredGroupKey
+	private.Of(o).SetEnableEarlyDelivery(d.enableEarlyDelivery)
+	private.Of(o).SetEnableRequiredGroupKey(d.enableRequiredGroupKey)
 	// A later format needs no call from the broker: Open and backups raise it, and the cluster version
 	// keeps older releases out in between.
 	if marker.Format < dataformat.StreamRecords {

@@ -14,7 +14,7 @@ const (
 	TrashOff   TrashMode = iota
 	TrashIfNew           // also if it was on before
 	TrashOn
-	TrashIfUsed // only if it was on before
+	trashIfUsed // only if it was on before
 )
 
 // trashSwitch returns broker.TrashOptions.Enabled. isNew means that the directory has no data.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/internal/userevent"
 )
 
@@ -29,7 +30,7 @@ func (m *importer) apply(policies *broker.PolicyUpdate, r *broker.Review) error 
 	if e := policies.Review(r); e != nil {
 		return e
 	}
-	if e := m.b.Usage().EnableFormat(m.limitsFormat()); e != nil {
+	if e := private.Of(m.b.Usage()).EnableFormat(m.limitsFormat()); e != nil {
 		return e
 	}
 	if len(m.acls) > 0 {

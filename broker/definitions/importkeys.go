@@ -5,6 +5,7 @@ import (
 
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/frames/table"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/internal/queuekey"
 )
 
@@ -17,7 +18,7 @@ func (m *importer) warnOfPolicyKeys(what string, p *policy.Policy) {
 		m.warn("%s has a key without effect: %v", what, err)
 	}
 	for _, f := range p.Definition {
-		reason := p.WhyUnapplied(f)
+		reason := private.Of(p).WhyUnapplied(f)
 		if reason == "" {
 			reason = m.missingSetting(p, f)
 		}

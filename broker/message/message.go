@@ -117,6 +117,8 @@ func (a *Attributes) Due(now int64) int64 {
 // once it is in a queue: before that the publisher fills the body, and the broker sets Taken. Any
 // goroutine that holds a reference may read it.
 type Message struct {
+	has[Message, messageView]
+
 	buf pool.Buf // first: a buffer for messages is the beginning of one, see of
 	pos uint64   // atomic once it is shared
 
@@ -222,9 +224,3 @@ func (m *Message) SetPosition(pos uint64) { atomic.StoreUint64(&m.pos, pos) }
 // earlyBit is a part of Message.pos, so that it never appears before the position, and no copy of the
 // Attributes inherits it.
 const earlyBit = 1 << 63
-
-// SetEarlyPosition is SetPosition for a message that queues may deliver before its record has committed.
-func (m *Message) SetEarlyPosition(pos uint64) { m.SetPosition(pos | earlyBit) }
-
-// Early reports whether SetEarlyPosition has been called.
-func (m *Message) Early() bool { return atomic.LoadUint64(&m.pos)&earlyBit != 0 }

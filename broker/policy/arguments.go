@@ -57,6 +57,8 @@ type Properties struct {
 
 // Settings is what arguments and policies make of a queue. It is immutable once it is shared.
 type Settings struct {
+	has[Settings, settingsView]
+
 	Type   Type
 	Config queue.Config
 
@@ -89,10 +91,10 @@ type Settings struct {
 	NoTrash          bool
 	KeepAcknowledged int64
 
-	// DeliverEarly replaces the broker's setting, unless it is nil.
-	DeliverEarly *bool
-	// RequireGroupKey makes a queue with groups refuse a publish without a key.
-	RequireGroupKey bool
+	// deliverEarly replaces the broker's setting, unless it is nil.
+	deliverEarly *bool
+	// requireGroupKey makes a queue with groups refuse a publish without a key.
+	requireGroupKey bool
 
 	strategy          string // dead-letter strategy as configured; see AtLeastOnce
 	ownOverflow       bool   // the overflow is an argument's, which no policy replaces
@@ -100,7 +102,7 @@ type Settings struct {
 	ownExpireAnywhere bool
 	dedup             dedupSettings
 
-	ignoresWorkArguments bool // see Compatibility.Declared
+	ignoresWorkArguments bool // see Compatibility.declared
 }
 
 // Invalid refuses a declare or consume: PRECONDITION_FAILED with this text.

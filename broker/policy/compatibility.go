@@ -65,17 +65,19 @@ const MQTTQueuePrefix = "mqtt-"
 // Compatibility has the broker's settings that change the meaning of arguments and policies. All
 // decisions that depend on the series are in this file.
 type Compatibility struct {
+	has[Compatibility, compatibilityView]
+
 	Series     Series
 	Extensions bool
 	// LegacyDeduplication always applies the cache arguments of a queue, and ignores pluginKey.
 	LegacyDeduplication bool
-	// IgnoreWorkQueueArguments makes the arguments of work queues unknown ones. Their policy keys apply.
-	IgnoreWorkQueueArguments bool
+	// ignoreWorkQueueArguments makes the arguments of work queues unknown ones. Their policy keys apply.
+	ignoreWorkQueueArguments bool
 }
 
-// Declared returns the result of Parse without the arguments that the broker's settings ignore.
-func (c Compatibility) Declared(parsed *Settings) *Settings {
-	if !c.IgnoreWorkQueueArguments || parsed.Limits == (queue.Limits{}) && parsed.GroupBy == "" {
+// declared returns the result of Parse without the arguments that the broker's settings ignore.
+func (c Compatibility) declared(parsed *Settings) *Settings {
+	if !c.ignoreWorkQueueArguments || parsed.Limits == (queue.Limits{}) && parsed.GroupBy == "" {
 		return parsed
 	}
 	s := parsed.WithoutGroups()
@@ -134,7 +136,7 @@ func (c Compatibility) CheckNew(t Type, args table.Table, resource string) *Inva
 	if c.Series != RabbitMQ42 && i >= 0 && !retries {
 		return invalid("invalid arg '%s' for %s of queue type %s", args[i].Name, resource, t.module())
 	}
-	if c.IgnoreWorkQueueArguments {
+	if c.ignoreWorkQueueArguments {
 		args = slices.DeleteFunc(slices.Clone(args), isWorkQueueArgument)
 	}
 	if bad := checkWorkQueue(t, args, resource); bad != nil || t == Stream {

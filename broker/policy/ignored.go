@@ -37,15 +37,15 @@ func QueueArguments() (names []string) {
 // Ignored returns "key (reason)" for each key of the policy that has no effect on any object.
 func (p *Policy) Ignored() (list []string) {
 	for _, f := range p.Definition {
-		if reason := cmp.Or(queuekey.Named(f.Name).Ignored, p.WhyUnapplied(f)); reason != "" {
+		if reason := cmp.Or(queuekey.Named(f.Name).Ignored, p.whyUnapplied(f)); reason != "" {
 			list = append(list, f.Name+" ("+reason+")")
 		}
 	}
 	return list
 }
 
-// WhyUnapplied returns the reason for which a supported key has no effect in this policy, or "".
-func (p *Policy) WhyUnapplied(f table.Field) string {
+// whyUnapplied returns the reason for which a supported key has no effect in this policy, or "".
+func (p *Policy) whyUnapplied(f table.Field) string {
 	k := queuekey.Named(f.Name)
 	if _, ok := ParseAge(f.Value.Str); f.Name == "max-age" && !ok {
 		return invalidAge
@@ -64,8 +64,8 @@ func hasInvalidValue(k *queuekey.Key, v table.Value) bool {
 	return k.Import == queuekey.Unchecked && checkValue(k, v) != ""
 }
 
-// CheckValues returns the error that New would give for a value which FromRabbitMQ has accepted.
-func (p *Policy) CheckValues() error {
+// checkValues returns the error that New would give for a value which FromRabbitMQ has accepted.
+func (p *Policy) checkValues() error {
 	for _, f := range p.Definition {
 		if k := queuekey.Named(f.Name); hasInvalidValue(k, f.Value) {
 			return errors.New(checkPolicyValue(k, f.Value))

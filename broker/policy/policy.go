@@ -36,6 +36,8 @@ var targets = map[string]Target{
 
 // Policy is one policy or operator policy of a vhost. It is immutable, and only New makes one.
 type Policy struct {
+	has[Policy, policyView]
+
 	Name       string
 	Pattern    string // a regular expression, unanchored
 	ApplyTo    string
@@ -133,8 +135,8 @@ func sets(definition table.Table, feature queuekey.Feature) bool {
 // NeedsFormat13 reports whether the policy has a key of the trash.
 func (p *Policy) NeedsFormat13() bool { return p.needsFormat(dataformat.Trash) }
 
-// SetsEarlyDelivery reports whether the policy has the key deliver-early, with either value.
-func (p *Policy) SetsEarlyDelivery() bool { return p.needsFormat(dataformat.EarlyDelivery) }
+// setsEarlyDelivery reports whether the policy has the key deliver-early, with either value.
+func (p *Policy) setsEarlyDelivery() bool { return p.needsFormat(dataformat.EarlyDelivery) }
 
 // needsFormat reports whether the policy has a key that came with the data format.
 func (p *Policy) needsFormat(format int) bool {
@@ -261,12 +263,12 @@ func (s Settings) With(definition table.Table) Settings {
 	}
 	if v, ok := definition.Get("deliver-early"); ok {
 		if on, valid := v.AsBool(); valid {
-			s.DeliverEarly = &on
+			s.deliverEarly = &on
 		}
 	}
 	if v, ok := definition.Get(queuekey.RequireGroupKey); ok {
 		on, valid := v.AsBool()
-		s.RequireGroupKey = valid && on
+		s.requireGroupKey = valid && on
 	}
 	s.Retry = s.Retry.with(definition, "")
 	if s.Type != Stream {

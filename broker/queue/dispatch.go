@@ -1,5 +1,7 @@
 package queue
 
+import "github.com/firemq/firemq/internal/private"
+
 // head returns the message that leaves next. There must be a ready one. Messages in transit leave in
 // the order of their arrival, whatever their priorities. The result is nil if all groups are blocked.
 func (q *Queue) head() *Entry {
@@ -40,20 +42,20 @@ func waits(e *Entry, committed uint64) bool {
 
 // withholds reports whether the delivery of e must wait for the journal.
 func (q *Queue) withholds(e *Entry, committed uint64) bool {
-	return waits(e, committed) && !(e.Msg.Early() && q.early)
+	return waits(e, committed) && !(private.Of(e.Msg).Early() && q.early)
 }
 
-// DeliverEarly lets the messages that are marked as Early leave before their records have committed.
+// deliverEarly lets the messages that are marked as Early leave before their records have committed.
 // Call Dispatch afterwards.
-func (q *Queue) DeliverEarly(on bool) {
+func (q *Queue) deliverEarly(on bool) {
 	q.early = on
 	if q.ready.groups != nil {
 		q.ready.groups.committed = 0
 	}
 }
 
-// Appended precedes the Dispatch of a queue that delivers early, after the append of its newest records.
-func (q *Queue) Appended() {
+// appended precedes the Dispatch of a queue that delivers early, after the append of its newest records.
+func (q *Queue) appended() {
 	if gs := q.ready.groups; gs != nil && gs.unappended {
 		gs.committed = 0
 	}

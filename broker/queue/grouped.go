@@ -20,8 +20,8 @@ func (q *Queue) Groups() int {
 	return len(q.ready.groups.byKey)
 }
 
-// CountBlocked returns the number of groups whose ready messages wait for a slot, in constant time.
-func (q *Queue) CountBlocked() int {
+// countBlocked returns the number of groups whose ready messages wait for a slot, in constant time.
+func (q *Queue) countBlocked() int {
 	if q.ready.groups == nil {
 		return 0
 	}

@@ -24,7 +24,7 @@
 // Within a priority level messages leave in publish order. A requeued message goes back to its
 // original place. Nothing overtakes the message that is next: when that one waits for the
 // journal, everything behind it waits too, lower levels included. Quorum queues differ: see quorum.go.
-// With DeliverEarly, a message that its owner has marked as Early does not wait for its own commit.
+// With deliverEarly, a message that its owner has marked as Early does not wait for its own commit.
 //
 // A message with a delay becomes ready at its due time, as if it were published then: behind
 // everything that is ready, those due in order of due time, then of publishing. It stays delayed
@@ -69,6 +69,8 @@ const sweep = 1024
 //   - a consumer's inflight never exceeds its prefetch, unless SetPrefetch lowered that;
 //   - the ring holds exactly the consumers that may take a message and are not parked.
 type Queue struct {
+	has[Queue, queueView]
+
 	// What every message of a queue without priorities and limits needs comes first, up to what consumers begins with: see
 	// HotBytes.
 	nextSeq      uint64
@@ -105,7 +107,7 @@ type Queue struct {
 	requeues uint64    // see Requeues
 	suspects suspectCount
 	retried  bool // see HasRetried
-	early    bool // see DeliverEarly; read only for a message that is marked
+	early    bool // see deliverEarly; read only for a message that is marked
 	trimming bool // an excess is left to Expire; see trim.go
 
 	debug debug

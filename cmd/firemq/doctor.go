@@ -16,6 +16,7 @@ import (
 	"github.com/firemq/firemq/internal/adminsock"
 	"github.com/firemq/firemq/internal/cluster"
 	"github.com/firemq/firemq/internal/points"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/server"
 	"github.com/spf13/cobra"
 )
@@ -216,7 +217,7 @@ func reportData(t terminal, dir string, in *server.Diagnosis, check *bucketCheck
 	}
 	w.Flush()
 	fmt.Fprintf(t.out, "%s, %s; %s of %d bytes verified\n", count(len(in.Queues), "queue"), count(messages, "message"), count(int(in.Records), "record"), in.Bytes)
-	printTrashed(t, in.Trashed)
+	printTrashed(t, private.Of(&in.Inspection).Trashed())
 	offloadedErr := reportOffloaded(t, in, check)
 	if in.Torn > 0 {
 		fmt.Fprintf(t.out, "%d bytes of an unfinished commit will be truncated; they contain no confirmed messages\n", in.Torn)

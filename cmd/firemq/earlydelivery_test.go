@@ -12,7 +12,9 @@ import (
 
 func TestListShowsWhichQueuesDeliverEarly(t *testing.T) {
 	tier.System(t)
-	s := must.Get(server.Start(t.Context(), server.Options{AMQP: "127.0.0.1:0", HTTP: "127.0.0.1:0", Data: t.TempDir(), DeliverEarly: true}))(t)
+	o := must.Get(server.Resolve(server.Sources{Flags: map[string]string{"deliver-early": "true"}}))(t).Options
+	o.AMQP, o.Fire, o.HTTP, o.Data = "127.0.0.1:0", "", "127.0.0.1:0", t.TempDir()
+	s := must.Get(server.Start(t.Context(), o))(t)
 	defer func() { must.Succeed(t, s.Shutdown(context.Background())) }()
 	env := map[string]string{"FIREMQ_HTTP_URL": "http://" + s.HTTPAddr().String()}
 	for _, step := range []struct {

@@ -13,6 +13,7 @@ import (
 	core "github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/server"
 )
@@ -60,7 +61,10 @@ func (s guardedBroker) expect(succeeds bool, text, line string, last ...string) 
 	}
 }
 
-var guardClosing = core.Rules{GuardClosing: true}
+var guardClosing = func() (rules core.Rules) {
+	*private.Of(&rules).GuardClosing() = true
+	return rules
+}()
 
 func TestClosingReportsDropsByDefault(t *testing.T) {
 	for _, c := range []struct{ line, want string }{

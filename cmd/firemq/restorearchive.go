@@ -10,6 +10,7 @@ import (
 	"github.com/firemq/firemq/cmd/firemq/internal/console"
 	"github.com/firemq/firemq/cmd/firemq/internal/ctl"
 	"github.com/firemq/firemq/internal/backup"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/server"
 )
 
@@ -46,7 +47,7 @@ func reportRestored(t terminal, data, prefix, suffix string) error {
 		messages += q.Messages
 	}
 	fmt.Fprintf(t.out, "%s%s and %s%s.\n", prefix, count(len(report.Queues), "queue"), count(messages, "message"), suffix)
-	printTrashed(t, report.Trashed)
+	printTrashed(t, private.Of(&report.Inspection).Trashed())
 	segments, bytes := report.Offloaded.Totals()
 	printOffloaded(t, report.Offloaded.Bucket(), segments, bytes)
 	for _, d := range report.Damaged {

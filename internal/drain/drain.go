@@ -5,7 +5,7 @@
 // connection, after which the client's kernel discards what it has not sent yet.
 package drain
 
-// Transport is a connection that can keep its input.
+// Transport is the private view of a connection that can keep its input.
 type Transport interface {
 	// KeepInput postpones OnClose after the client's close or reset, until the session has received
 	// all input and is not Pending. Pauses still apply. The reader calls it.

@@ -43,3 +43,16 @@ func (e *Event) Signal() {
 	default:
 	}
 }
+
+// Wakeup is a Signal that its owner sends later. The zero value has nothing to send.
+type Wakeup struct{ Event *Event }
+
+// Owed reports whether a goroutine sleeps until Send is called.
+func (w Wakeup) Owed() bool { return w.Event != nil }
+
+// Send must be called exactly once if the wakeup is Owed.
+func (w Wakeup) Send() {
+	if w.Event != nil {
+		w.Event.Signal()
+	}
+}

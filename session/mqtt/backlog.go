@@ -7,6 +7,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/session"
 	"github.com/firemq/firemq/session/internal/endpoint"
 )
@@ -137,7 +138,7 @@ func (s *client) sendNext(next *outgoing, room bool) (size int, err error) {
 	} else {
 		// A crash must not undo a QoS 2 delivery, because the publisher's retry would repeat it.
 		if next.packet.QoS == 2 && next.source != nil {
-			s.Conn.AwaitMessage(next.source)
+			private.Of(s.Conn).AwaitMessage(next.source)
 		}
 		size, err = s.send(next.packet, next.flight)
 	}

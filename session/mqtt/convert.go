@@ -10,6 +10,7 @@ import (
 	"github.com/firemq/firemq/frames/amqp"
 	"github.com/firemq/firemq/frames/table"
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/session/internal/endpoint"
 )
 
@@ -53,7 +54,7 @@ func (h *Hub) newPublish(ch *broker.Channel, p *wire.Publish, origin string) (ou
 	key, blind := h.mapping.messageKeys(buffer[:], p.Topic)
 	out.Msg = message.NewBlind(attributes, h.exchange, key, blind, encoded, len(p.Payload))
 	copy(out.Msg.Body(), p.Payload)
-	out.NeverEarly = p.QoS == 2 // a will is in no transaction
+	private.Of(&out).SetNeverEarly(p.QoS == 2) // a will is in no transaction
 	if len(p.Topic) > message.MaxName {
 		out.Keys, out.OnlyKeys = [][]byte{h.mapping.appendKey(nil, p.Topic)}, true
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/session/internal/endpoint"
 )
 
@@ -33,7 +34,7 @@ func (s *client) Deliver(d *broker.Delivery) {
 	if d.Consumer.Tag == ownConsumer {
 		f.seq = d.Seq
 	}
-	awaitsCommit := p.QoS == 2 && (state.persistent || d.Msg.Early())
+	awaitsCommit := p.QoS == 2 && (state.persistent || private.Of(d.Msg).Early())
 	needsReader := size > s.maxPacket || awaitsCommit || state.needsCheck(sharedQueue, p.Topic)
 	if needsReader || s.Withheld() || p.QoS > 0 && state.flights.sent >= s.window {
 		if size > s.maxPacket {

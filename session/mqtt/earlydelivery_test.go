@@ -7,6 +7,7 @@ import (
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/frames/table"
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/internal/vfs"
 )
 
@@ -68,7 +69,8 @@ func TestQoS2IsNeverDeliveredEarly(t *testing.T) {
 		} {
 			t.Run(subscriber.name+"/"+c.name, func(t *testing.T) {
 				var syncs vfs.Gate
-				options := broker.Options{FS: &vfs.Faults{FS: vfs.NewMem(), Check: syncs.Check}, DeliverEarly: true}
+				options := broker.Options{FS: &vfs.Faults{FS: vfs.NewMem(), Check: syncs.Check}}
+				private.Of(&options).SetDeliverEarly(true)
 				withFixtureOf(t, options, func(f *fixture) {
 					defer syncs.Open()
 					publisher, p := f.connect("publisher", true), f.connect("subscriber", subscriber.clean)

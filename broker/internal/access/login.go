@@ -108,7 +108,7 @@ func (a *Authenticator) chain() *auth.Chain {
 }
 
 // AcceptsRemotePassword reports whether a stored user's password is valid from another host.
-func (a *Authenticator) AcceptsRemotePassword(name string) bool {
+func AcceptsRemotePassword(a *Authenticator, name string) bool {
 	isStore := func(l auth.Link) bool { return l.Authn.Name == auth.Internal }
 	asksStore := slices.ContainsFunc(a.chain().Links, isStore) || slices.ContainsFunc(a.opt.APIChain, isStore)
 	return asksStore && a.users.LoopbackOnly(name, nil) == nil

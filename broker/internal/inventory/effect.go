@@ -77,8 +77,6 @@ const MaxEffects = 1000
 type Report struct {
 	Lost, AtRisk int  // messages
 	Uncounted    bool // of any effect
-	// Warnings are sentences about harm other than loss. An action that is not a preview has them too.
-	Warnings []string
 
 	count   int
 	effects []Effect

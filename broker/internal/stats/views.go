@@ -21,6 +21,8 @@ type VHostTotals struct {
 
 // QueueCounts are a queue's sizes and counters at one instant.
 type QueueCounts struct {
+	has[QueueCounts, countsView]
+
 	Ready, Unacked           int
 	ReadyBytes, UnackedBytes int64
 	Delayed                  int // not due yet
@@ -43,14 +45,18 @@ type QueueCounts struct {
 	PagedOut      int
 	PagedOutBytes int64
 
-	// Only a queue with message groups has these.
-	Grouped       bool
-	BlockedGroups int // whose ready messages wait for a slot
-	Keyless       Keyless
+	groups GroupCounts
 
 	// Only a quorum queue has these. Ready includes the first two.
 	ReadyHigh, ReadyReturned int
 	Publishers               int // open channels that have published to it
+}
+
+// GroupCounts are zero for a queue without message groups.
+type GroupCounts struct {
+	Grouped bool
+	Blocked int // groups whose ready messages wait for a slot
+	Keyless Keyless
 }
 
 // Keyless counts the messages that have reached a queue with groups without a key, accepted or not.

@@ -6,6 +6,8 @@ import (
 	"github.com/firemq/firemq/broker/internal/trash"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/internal/private"
+	"github.com/firemq/firemq/internal/procs"
 	"github.com/firemq/firemq/journal"
 )
 
@@ -104,10 +106,10 @@ func (b *Batch) SetState(id, seq uint64, s queue.State) {
 func (s *Store) Append(b *Batch) (last Position) { return s.AppendLate(b, nil) }
 
 // Wakeup starts the commit of a batch.
-type Wakeup = journal.Wakeup
+type Wakeup = procs.Wakeup
 
 // AppendLate is Append. If owed is not nil, it can leave the start of the commit to the caller; see
-// journal.Journal.UnlockAndFillLate.
+// unlockAndFillLate in package journal.
 func (s *Store) AppendLate(b *Batch, owed *Wakeup) (last Position) {
 	atomic, hasKeys, acked, ackAge := b.Atomic, b.HasKeys, b.Acked, b.AckAge
 	followsStreams := b.FollowsStreams
@@ -137,7 +139,7 @@ func (s *Store) AppendLate(b *Batch, owed *Wakeup) (last Position) {
 	for _, p := range publishes {
 		last = j.Reserve(&b.fill, p.targets, weight(uint32(len(p.msg.Body()))), encodeHead(&head, p.msg), p.msg.Buf())
 		if p.early {
-			p.msg.SetEarlyPosition(last)
+			private.Of(p.msg).SetEarlyPosition(last)
 		} else {
 			p.msg.SetPosition(last)
 		}
@@ -160,7 +162,7 @@ func (s *Store) AppendLate(b *Batch, owed *Wakeup) (last Position) {
 	case acked && !atomic && len(publishes)+len(b.states) == 0:
 		j.UnlockAged(ackAge)
 	case owed != nil && !owed.Owed():
-		*owed = j.UnlockAndFillLate(&b.fill)
+		*owed = private.Of(j).UnlockAndFillLate(&b.fill)
 	default:
 		j.UnlockAndFill(&b.fill)
 	}

@@ -66,7 +66,7 @@ type Reader struct {
 	Transactions func(vhost string) []api.KafkaTransaction
 	Groups       func(vhost string) iter.Seq[stats.KafkaGroup]
 	Trash        []broker.TrashEntry
-	Evictions    []broker.TrashEviction
+	Evictions    []Eviction
 }
 
 // Links lists the shovels and federation links of all vhosts.

@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/firemq/firemq/broker/auth"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/mgmt/api"
 )
 
@@ -41,7 +42,7 @@ func (d *doctor) defaultPasswords() {
 		return
 	}
 	for _, name := range d.Passwords.search(d.Broker.Users()) {
-		if !d.Broker.AcceptsRemotePassword(name) {
+		if !private.Of(d.Broker).AcceptsRemotePassword(name) {
 			continue
 		}
 		d.find(api.Finding{

@@ -55,13 +55,21 @@ func sumDrops(entries []broker.TrashEntry) (sums []*broker.TrashEntry) {
 	return sums
 }
 
+// Eviction is a purge or a deletion that a bound of the trash has evicted, at least in part.
+type Eviction struct {
+	broker.Object
+	ID        uint64
+	At        int64  // Unix ms
+	What, Why string // parts of a sentence
+}
+
 // evictedFromTrash reports the purges and deletions that cannot be undone completely, the newest first.
-func (d *doctor) evictedFromTrash(evictions []broker.TrashEviction) {
+func (d *doctor) evictedFromTrash(evictions []Eviction) {
 	for _, e := range slices.Backward(evictions) {
 		d.find(api.Finding{
 			Code: "trash-evicted-early", Kind: string(e.Kind), VHost: e.VHost, Name: e.Name,
 			Summary: "A purge or a deletion can no longer be undone completely.",
-			Cause:   fmt.Sprintf("Entry %d of the trash lost %s %s ago, because %s.", e.ID, e.Missing.What(), lasted(d.since(e.At)), e.Missing.Why()),
+			Cause:   fmt.Sprintf("Entry %d of the trash lost %s %s ago, because %s.", e.ID, e.What, lasted(d.since(e.At)), e.Why),
 			Action: "If you need the messages, restore the rest now and take the others from a backup. " +
 				"Otherwise empty the entry, or wait until it expires. Either ends this finding.",
 		}, trashPage)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/internal/queuekey"
 )
 
@@ -30,10 +31,11 @@ func (d *doctor) restrained(q *broker.Queue, v *broker.QueueView, by queue.Restr
 // missingGroupKeys reports recent messages without a key, unless a policy says that they are intended.
 func (d *doctor) missingGroupKeys(v *broker.QueueView, found reporter) {
 	const recent = time.Hour
-	age := d.since(v.Keyless.LastAt)
+	keyless := private.Of(&v.QueueCounts).Groups().Keyless
+	age := d.since(keyless.LastAt)
 	setting, _ := v.Definition.Get(queuekey.RequireGroupKey)
 	required, isSet := setting.AsBool()
-	if v.Keyless.Messages == 0 || age > recent || isSet && !required {
+	if keyless.Messages == 0 || age > recent || isSet && !required {
 		return
 	}
 	result := "Such messages have no order."
@@ -41,7 +43,7 @@ func (d *doctor) missingGroupKeys(v *broker.QueueView, found reporter) {
 		result = "The queue refuses such a publish."
 	}
 	cause := fmt.Sprintf("%s had no key in %q since the broker started, the last %s ago. %s",
-		count(int(v.Keyless.Messages), "message", "messages"), v.GroupBy, lasted(age), result)
+		count(int(keyless.Messages), "message", "messages"), v.GroupBy, lasted(age), result)
 	found("group-key-missing", "Messages arrive without a group key.", cause,
 		"Make publishers send the key; header names are case-sensitive. Set require-group-key to true to refuse such messages, or to false if they are intended.",
 		policiesPage)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/mgmt/internal/stats"
 )
 
@@ -36,7 +37,8 @@ func rowOf(q *broker.Queue, now int64) (queueRow, broker.QueueMemory) {
 		deliver: c.Stats.Deliver, deliverNoAck: c.Stats.DeliverNoAck, redeliver: c.Stats.Redeliver, ack: c.Stats.Ack,
 		pagedOut: int64(c.PagedOut), pagedOutBytes: c.PagedOutBytes, journalBytes: c.JournalBytes(), dropped: int64(c.Dropped), retries: int64(c.Retries),
 	}
-	r.grouped, r.blockedGroups, r.keyless = c.Grouped, int64(c.BlockedGroups), int64(c.Keyless.Messages)
+	groups := private.Of(&c).Groups()
+	r.grouped, r.blockedGroups, r.keyless = groups.Grouped, int64(groups.Blocked), int64(groups.Keyless.Messages)
 	r.head, r.stream, r.queue = math.NaN(), c.Stream, q
 	var h broker.Head
 	if c.Ready > 0 {

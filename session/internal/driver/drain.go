@@ -11,6 +11,7 @@ import (
 	"github.com/firemq/firemq/internal/drain"
 	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/internal/monotonic"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/internal/quota"
 	"github.com/firemq/firemq/session"
 )
@@ -62,7 +63,7 @@ func (d *Driver) KeepInput() {
 	if d.KeepsInput() || d.phase != open {
 		return
 	}
-	if transport, ok := d.Outbox.(drain.Transport); ok {
+	if transport, ok := private.As[drain.Transport](d.Outbox); ok {
 		k := &drainer{d: d}
 		k.input = transport.KeepInput(k)
 		d.drainer.Store(k)
@@ -183,7 +184,7 @@ func (k *drainer) Closed() {
 	}
 	k.closedBehind = k.isBehind()
 	k.closed.Store(true)
-	d.b.Usage().ExcludeClosed(d.conn)
+	private.Of(d.b.Usage()).ExcludeClosed(d.conn)
 	k.movedAt = monotonic.Nanos()
 	d.OnDrained() // the outbox never drains again
 	if p, ok := d.proto.(interface{ OutputEnded() }); ok {

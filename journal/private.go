@@ -1,0 +1,14 @@
+package journal
+
+import (
+	"github.com/firemq/firemq/internal/private"
+	"github.com/firemq/firemq/internal/procs"
+)
+
+// This file has the operations that only other packages of FireMQ may use; see package private.
+
+type has[T any, V private.View[T]] = private.Has[T, V]
+
+type journalView struct{ It *Journal }
+
+func (v journalView) UnlockAndFillLate(f *Fill) procs.Wakeup { return v.It.unlockAndFillLate(f) }
