@@ -43,17 +43,17 @@ func (b *Broker) guardsClosing(allowDrops *bool) bool {
 	if allowDrops != nil {
 		return !*allowDrops
 	}
-	return b.opt.Rules.GuardClosing && b.guardsClients()
+	return b.opt.Rules.guardClosing && b.guardsClients()
 }
 
 // AddClosing adds the effects of closing the connections. It returns the number of requeued messages
 // at which the broker's TransferGuard stops. The guard applies if allowDrops is false, or if that is
-// nil and the broker has Rules.GuardClosing.
+// nil and the broker has Rules.guardClosing.
 func (r *Review) AddClosing(b *Broker, conns []ConnRef, allowDrops *bool) (guarded int) {
 	deleted := map[string][]string{} // by vhost
 	all := departuresOf(conns)
 	closing := all.forecast(b)
-	r.Expired += closing.Expired
+	r.expired += closing.Expired
 	for _, d := range all {
 		guarded += d.guarded(b.opt.TransferGuard)
 	}
@@ -74,9 +74,9 @@ func (r *Review) AddClosing(b *Broker, conns []ConnRef, allowDrops *bool) (guard
 	return guarded
 }
 
-// Closable returns the connections that have no part in the refusal of a close that the review has
+// closable returns the connections that have no part in the refusal of a close that the review has
 // judged. Closing them together passes the guard and MaxLost.
-func (r *Review) Closable(b *Broker, conns []ConnRef, allowDrops *bool) []ConnRef {
+func (r *Review) closable(b *Broker, conns []ConnRef, allowDrops *bool) []ConnRef {
 	guards := b.guardsClosing(allowDrops)
 	refused := func(d *departure) bool {
 		return guards && d.guarded(b.opt.TransferGuard) > 0 || r.MaxLost != nil && d.Lost+d.Contents > 0

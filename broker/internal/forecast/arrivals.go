@@ -16,9 +16,9 @@ import (
 
 // This file serves imports and migrations, whose messages are not in the broker yet.
 
-// RoomFor reports whether n more messages of one size fit, and how many retained oversized messages
+// roomFor reports whether n more messages of one size fit, and how many retained oversized messages
 // they displace.
-func RoomFor(q Source, n, size int) (fits bool, displaced int) {
+func roomFor(q Source, n, size int) (fits bool, displaced int) {
 	cfg, bytes := &q.Settings().Config, int64(n)*int64(size)
 	sm := q.LockState()
 	defer q.UnlockState()
@@ -56,7 +56,7 @@ func keeps(q Source, n, size int) bool {
 	if q.Object().Kind != inventory.Queue {
 		return !q.IsLimitedStream()
 	}
-	fits, displaced := RoomFor(q, n, size)
+	fits, displaced := roomFor(q, n, size)
 	return fits && displaced == 0 && q.Settings().Config.MessageTTL != 0
 }
 

@@ -13,7 +13,7 @@
 //     close has not examined.
 //   - A forecast belongs to one goroutine, which must hold no lock. It locks one Source at a time,
 //     and only for a bounded amount of work.
-//   - A Forecast can wait for the disk. An event loop may call only RoomFor and ForwardsExcess.
+//   - A Forecast can wait for the disk. An event loop may call only ForwardsExcess.
 package forecast
 
 import (
