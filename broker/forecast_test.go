@@ -216,3 +216,12 @@ func TestImportReportsItsUpperBoundAsOne(t *testing.T) {
 		t.Errorf("got %q, want 5 refusals that say what may happen", refusals)
 	}
 }
+
+func TestImportLosesNothingThroughARefusedCopy(t *testing.T) {
+	n := newOverflowCase(t, "a length=10 overflow=reject-publish-dlx to=b; b length=10 has=8")
+	refused := len(n.importAll(n.fill()))
+	if trashed := n.lostMessages(n.names); refused != 5 || trashed > 0 {
+		t.Errorf("refused %d and trashed %d, want 5 and 0", refused, trashed)
+	}
+	n.expect("b", strings.Repeat("xx ", 8)+"11 12")
+}

@@ -133,7 +133,12 @@ func (g *Guard) AdmitImport(q Queue, m *message.Message, forwards func() bool) *
 		q.UnlockState()
 		overflows := !r.fits || s.Config.MessageTTL == 0
 		r.mayOverflow = overflows && g.mode == StopAtLoss && forwards()
-		g.admit(q, r)
+		full := g.admit(q, r)
+		// The queue's own refusal would dead-letter a copy, which may push messages out of a target.
+		copies := s.Config.Overflow == queue.RejectPublishDLX && s.DeadLetterExchange != nil
+		if full != nil && copies && !r.mayOverflow {
+			return full
+		}
 	}
 	return g.stopped[q]
 }
