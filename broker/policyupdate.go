@@ -11,6 +11,7 @@ import (
 	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/internal/dataformat"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/internal/queuekey"
 	"github.com/firemq/firemq/route"
 )
@@ -45,7 +46,7 @@ func NewPolicyUpdate(b *Broker) *PolicyUpdate {
 func (u *PolicyUpdate) Put(d PolicyDef) *Error {
 	err := u.b.requireFormat(queuekey.PolicyFormat(d.Definition, d.RabbitMQSemantics()))
 	if !u.Imported { // an import warns instead, because an error would stop a start
-		err = cmp.Or(d.CheckValues(), err)
+		err = cmp.Or(private.Of(d.Policy).CheckValues(), err)
 	}
 	if d.SetsOffloading() && !u.Imported {
 		// A stored policy can still be edited after the bucket has been removed.
@@ -123,8 +124,8 @@ func (u *PolicyUpdate) raiseClusterVersion() *Error {
 	}{
 		{"a local retention", PolicyDef.NeedsFormat11, u.b.opt.Offloading.MayOffload},
 		{"delivery limits", PolicyDef.LimitsDeliveries, func() error { return u.b.enableWorkQueues(false) }},
-		{"deliver-early", PolicyDef.SetsEarlyDelivery, u.b.opt.EnableEarlyDelivery},
-		{queuekey.RequireGroupKey, setsRequireGroupKey, u.b.opt.EnableRequiredGroupKey},
+		{"deliver-early", func(d PolicyDef) bool { return private.Of(d.Policy).SetsEarlyDelivery() }, u.b.opt.enableEarlyDelivery},
+		{queuekey.RequireGroupKey, setsRequireGroupKey, u.b.opt.enableRequiredGroupKey},
 	} {
 		i := slices.IndexFunc(u.puts, feature.usedBy)
 		if i < 0 || feature.enable == nil {
@@ -169,19 +170,19 @@ func (u *PolicyUpdate) Apply() {
 		v.acls.table.TopologyChanged()
 		b.topo.policiesApplied(v)
 		b.federationChanged()
-		trimInTurn(v, shrinking, deadline)
+		b.trimInTurn(v, shrinking, deadline)
 	}
 }
 
 // trimInTurn applies the postponed limits to one queue after the other, as previewVHost does.
 // After the deadline, the remaining queues shrink concurrently.
-func trimInTurn(v *VHost, queues []*Queue, deadline time.Time) {
+func (b *Broker) trimInTurn(v *VHost, queues []*Queue, deadline time.Time) {
 	var p pacer
-	var chains trimChains
+	routes := b.routesAfter(v.name, new(routeChange))
 	for i, q := range queues {
 		q.applyPolicies(v)
 		if i < len(queues)-1 && q.settings.Load().DeadLetterExchange != nil {
-			chains.finish(q, deadline)
+			q.finishChain(routes, deadline)
 		}
 		p.count()
 	}
