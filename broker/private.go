@@ -13,6 +13,8 @@ type has[T any, V private.View[T]] = private.Has[T, V]
 
 type privateOptions struct{ It *Options }
 
+var _ has[Options, privateOptions] = Options{}.has
+
 func (v privateOptions) SetDeliverEarly(on bool)                  { v.It.deliverEarly = on }
 func (v privateOptions) SetEnableConsumerLimit(f func() error)    { v.It.enableConsumerLimit = f }
 func (v privateOptions) SetEnableEarlyDelivery(f func() error)    { v.It.enableEarlyDelivery = f }
@@ -20,10 +22,14 @@ func (v privateOptions) SetEnableRequiredGroupKey(f func() error) { v.It.enableR
 
 type privateRules struct{ It *Rules }
 
+var _ has[Rules, privateRules] = Rules{}.has
+
 func (v privateRules) GuardClosing() *bool             { return &v.It.guardClosing }
 func (v privateRules) IgnoreWorkQueueArguments() *bool { return &v.It.ignoreWorkQueueArguments }
 
 type privateBroker struct{ It *Broker }
+
+var _ has[Broker, privateBroker] = Broker{}.has
 
 func (v privateBroker) AcceptsRemotePassword(user string) bool {
 	return access.AcceptsRemotePassword(v.It.authenticator, user)
@@ -31,27 +37,39 @@ func (v privateBroker) AcceptsRemotePassword(user string) bool {
 
 type privateInspection struct{ It *Inspection }
 
+var _ has[Inspection, privateInspection] = Inspection{}.has
+
 func (v privateInspection) Trashed() int { return v.It.trashed }
 
 type privateConn struct{ It *Conn }
+
+var _ has[Conn, privateConn] = Conn{}.has
 
 func (v privateConn) AwaitMessage(m *message.Message) { v.It.awaitMessage(m) }
 
 type privatePublish struct{ It *Publish }
 
+var _ has[Publish, privatePublish] = Publish{}.has
+
 func (v privatePublish) SetNeverEarly(on bool) { v.It.neverEarly = on }
 
 type privateQueueView struct{ It *QueueView }
 
+var _ has[QueueView, privateQueueView] = QueueView{}.has
+
 func (v privateQueueView) DeliversEarly() bool { return v.It.deliversEarly }
 
 type privateUsage struct{ It *Usage }
+
+var _ has[Usage, privateUsage] = Usage{}.has
 
 func (v privateUsage) Format() int                    { return v.It.format() }
 func (v privateUsage) EnableFormat(format int) *Error { return v.It.enableFormat(format) }
 func (v privateUsage) ExcludeClosed(c *Conn)          { v.It.excludeClosed(c) }
 
 type privateReview struct{ It *Review }
+
+var _ has[Review, privateReview] = Review{}.has
 
 func (v privateReview) Expired() int       { return v.It.expired }
 func (v privateReview) Warnings() []string { return v.It.warnings }
@@ -61,6 +79,8 @@ func (v privateReview) Closable(b *Broker, conns []ConnRef, allowDrops *bool) []
 }
 
 type privateTrash struct{ It *Trash }
+
+var _ has[Trash, privateTrash] = Trash{}.has
 
 func (v privateTrash) BeginRestore(entries []TrashEntry) { v.It.beginRestore(entries) }
 func (v privateTrash) Knows(id uint64) bool              { return v.It.knows(id) }
@@ -76,5 +96,7 @@ func (v privateTrash) CompareRange(c *Conn, f TrashFilter, last uint64, matches 
 }
 
 type privateTrashRestored struct{ It *TrashRestored }
+
+var _ has[TrashRestored, privateTrashRestored] = TrashRestored{}.has
 
 func (v privateTrashRestored) Missing() *trash.Missing { return v.It.missing }

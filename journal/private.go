@@ -11,4 +11,6 @@ type has[T any, V private.View[T]] = private.Has[T, V]
 
 type journalView struct{ It *Journal }
 
+var _ has[Journal, journalView] = Journal{}.has
+
 func (v journalView) UnlockAndFillLate(f *Fill) procs.Wakeup { return v.It.unlockAndFillLate(f) }

@@ -13,9 +13,13 @@ type has[T any, V private.View[T]] = private.Has[T, V]
 
 type serverView struct{ It *Server }
 
+var _ has[Server, serverView] = Server{}.has
+
 func (v serverView) Busy() time.Duration { return v.It.busy() }
 
 type connView struct{ It *Conn }
+
+var _ has[Conn, connView] = Conn{}.has
 
 var _ drain.Transport = connView{}
 

@@ -8,5 +8,7 @@ type has[T any, V private.View[T]] = private.Has[T, V]
 
 type dirView struct{ It *Dir }
 
+var _ has[Dir, dirView] = Dir{}.has
+
 // InheritTrash turns the trash on only if it was on before.
 func (v dirView) InheritTrash() { v.It.Trash = trashIfUsed }

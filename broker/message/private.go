@@ -12,6 +12,8 @@ type has[T any, V private.View[T]] = private.Has[T, V]
 
 type messageView struct{ It *Message }
 
+var _ has[Message, messageView] = Message{}.has
+
 // SetEarlyPosition is SetPosition for a message that queues may deliver before its record has committed.
 func (v messageView) SetEarlyPosition(pos uint64) { v.It.SetPosition(pos | earlyBit) }
 

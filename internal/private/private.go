@@ -10,6 +10,8 @@
 //
 //	type trashView struct{ It *Trash }
 //
+//	var _ has[Trash, trashView] = Trash{}.has // staticcheck would report both as unused
+//
 //	func (v trashView) Knows(id uint64) bool { return v.It.knows(id) }
 //
 // Another package then calls private.Of(trash).Knows(id). The compiler checks and inlines that call.

@@ -8,4 +8,6 @@ type has[T any, V private.View[T]] = private.Has[T, V]
 
 type countsView struct{ It *QueueCounts }
 
+var _ has[QueueCounts, countsView] = QueueCounts{}.has
+
 func (v countsView) Groups() *GroupCounts { return &v.It.groups }
