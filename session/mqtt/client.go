@@ -119,6 +119,9 @@ func (s *client) ping(packet []byte) error {
 		s.Reply(response)
 		return nil
 	}
+	if s.DeferPong() {
+		return nil
+	}
 	s.Replied()
 	s.Lock()
 	s.Stage(response)

@@ -2,10 +2,12 @@ package quota
 
 import (
 	"bufio"
+	"bytes"
 	"fmt"
 	"io"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -13,6 +15,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
+	wire "github.com/firemq/firemq/internal/frames/mqtt"
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/quota"
 	"github.com/firemq/firemq/internal/testca"
@@ -320,4 +323,47 @@ func TestShutdownLogsUnstoredInput(t *testing.T) {
 	if log := r.Output(); !regexp.MustCompile(`cannot store the last messages.* user=guest vhost=/ count=9\d\d `).MatchString(log) {
 		t.Errorf("the log does not count the messages:\n%s", log)
 	}
+}
+
+// Its input never ends, so reading ahead must end by itself.
+func TestSteadyPublisherGetsHeartbeatsAndCanBeClosed(t *testing.T) {
+	r := start(t, 1)
+	r.declare("q", nil)
+	r.setLimit(quota.MaxRate, 5)
+	socket := r.socket("stomp")
+	r.write(socket, []byte("CONNECT\naccept-version:1.2\nhost:/\nlogin:guest\npasscode:guest\nheart-beat:0,3000\n\n\x00"))
+	must.Succeed(t, socket.SetReadDeadline(time.Now().Add(must.Timeout/4)))
+	replies := bufio.NewReader(socket)
+	must.Get(replies.ReadString(0))(t)
+	go func() {
+		for range time.Tick(5 * time.Millisecond) {
+			if _, err := io.WriteString(socket, "SEND\ndestination:/topic/q\n\n\x00"); err != nil {
+				return
+			}
+		}
+	}()
+	for range 3 {
+		must.Get(replies.ReadString('\n'))(t)
+	}
+	r.API.Call(t, "DELETE", "/api/connections/username/guest", nil)
+	if reply := must.Get(replies.ReadString(0))(t); !strings.Contains(reply, "ERROR") {
+		t.Errorf("the connection ends with %q", reply)
+	}
+}
+
+func TestPingResponseDoesNotResetAClosedClient(t *testing.T) {
+	const before, after = 80, 7000 // the ping is read before the first heartbeat
+	r := start(t, 1)
+	r.declare("q", nil)
+	r.setLimit(quota.MaxRate, 200)
+	socket := r.connectMQTT("sensor")
+	must.Get(io.CopyN(io.Discard, socket, 4))(t) // CONNACK
+	go io.Copy(io.Discard, socket)
+	input := bytes.TrimSuffix(lastPackets(0, before, 500), []byte{wire.TypeDisconnect, 0})
+	r.write(socket, slices.Concat(input, []byte{wire.TypePingreq, 0}, lastPackets(before, after, 500)))
+	must.Succeed(t, socket.Close())
+	must.Eventually(t, "the ping", func() bool { return r.length("q") > before })
+	r.setLimit(quota.MaxRate, -1)
+	r.awaitDrained()
+	r.expectLength("q", before+after)
 }

@@ -25,6 +25,11 @@ const (
 	maxStall = 10 * time.Second
 	// quietTime is the silence after which reading ahead has emptied the client's send buffer.
 	quietTime = 200 * time.Millisecond
+	// maxReadAhead ends the wait for that silence, because a connected client can send for ever.
+	maxReadAhead = time.Second
+	// retransmitTime is the silence before an optional heartbeat. A full socket buffer drops segments,
+	// which the client's kernel sends again only after a timeout.
+	retransmitTime = 2 * time.Second
 	// loginRetry is how soon a waiting login notices that there is room.
 	loginRetry = 100 * time.Millisecond
 	// heartbeatMargin is how long before the end of the client's interval a postponed heartbeat is due.
@@ -41,11 +46,13 @@ type drainer struct {
 	buffered   int
 	grew, full bool // while reading ahead
 	afterAhead []func(complete bool)
+	pingWaits  bool // see DeferPong
 
 	left int // bytes of input at the last tick
 
 	// In monotonic.Nanos.
 	movedAt   int64 // the last progress
+	grewAt    int64 // the last input that was read ahead
 	resumedAt int64 // the end of the last wait
 	behindAt  int64 // the first of the waits that have followed each other since
 
@@ -184,7 +191,9 @@ func (k *drainer) Buffered(size int) bool {
 	if k.d.Detached() {
 		return false
 	}
-	k.grew = k.grew || size > k.buffered
+	if size > k.buffered {
+		k.grew, k.grewAt = true, monotonic.Nanos()
+	}
 	k.buffered = size
 	fits := k.account()
 	k.full = k.full || !fits
@@ -252,15 +261,15 @@ func (d *Driver) AfterReadAhead(f func(complete bool)) {
 	k.full = d.b.Alarmed() || !k.account()
 	k.input.ReadAhead(!k.full)
 	k.input.CheckClosed()
-	k.awaitQuiet()
+	k.awaitQuiet(maxReadAhead)
 }
 
-func (k *drainer) awaitQuiet() {
+func (k *drainer) awaitQuiet(left time.Duration) {
 	k.grew = false
 	time.AfterFunc(quietTime, func() {
 		k.d.Post(func() {
-			if k.grew && !k.full && len(k.afterAhead) > 0 {
-				k.awaitQuiet()
+			if k.grew && !k.full && len(k.afterAhead) > 0 && left > quietTime {
+				k.awaitQuiet(left - quietTime)
 			} else {
 				k.endReadAhead()
 			}
@@ -291,12 +300,30 @@ func (d *Driver) heartbeat() {
 	}
 	d.Post(func() {
 		d.AfterReadAhead(func(complete bool) {
-			if !d.Draining() && (complete || !k.mayPostponeHeartbeat()) {
+			silent := complete && monotonic.Nanos()-k.grewAt >= int64(retransmitTime)
+			if !d.Draining() && (silent || !k.mayPostponeHeartbeat()) {
 				k.mayHaveReset = !complete
 				d.proto.Heartbeat()
 			}
 		})
 	})
+}
+
+// DeferPong reports whether the response to a ping follows later, as a Protocol.Heartbeat. A ping can
+// have waited in the input until after the client's close.
+func (d *Driver) DeferPong() bool {
+	k := d.drainer.Load()
+	if k == nil || !k.isBehind() {
+		return false
+	}
+	if !k.pingWaits {
+		k.pingWaits = true
+		d.AfterReadAhead(func(bool) {
+			k.pingWaits = false
+			d.proto.Heartbeat()
+		})
+	}
+	return true
 }
 
 // mayPostponeHeartbeat reports whether a client that is still connected tolerates more silence.
