@@ -109,10 +109,7 @@ func (k *keeper) keep(b []byte) bool {
 	c.ctl.Lock()
 	keeps := len(b) > 0 && (k.size > 0 || k.ahead || k.cause != nil) && !c.closing.Load()
 	if keeps {
-		read := pool.Get(len(b), pool.Receiving)
-		read.B = read.B[:copy(read.B, b)]
-		k.reads = append(k.reads, read)
-		k.size += len(b)
+		k.add(b)
 		c.setRate()
 	}
 	c.ctl.Unlock()
@@ -120,6 +117,22 @@ func (k *keeper) keep(b []byte) bool {
 		k.ReadAhead(false)
 	}
 	return keeps
+}
+
+// add lets small reads share a buffer, because the bounds count only their bytes. Conn.ctl held.
+func (k *keeper) add(b []byte) {
+	const leastBuffer = 1 << 10
+	k.size += len(b)
+	if n := len(k.reads); n > 0 {
+		last := k.reads[n-1]
+		room := min(cap(last.B)-len(last.B), len(b))
+		last.B, b = append(last.B, b[:room]...), b[room:]
+	}
+	if len(b) > 0 {
+		read := pool.Get(max(len(b), leastBuffer), pool.Receiving)
+		read.B = read.B[:copy(read.B, b)]
+		k.reads = append(k.reads, read)
+	}
 }
 
 // pass gives the session one read.
