@@ -77,7 +77,7 @@ func (r *relay) OnData(b []byte) (n, want int) {
 		r.pending = relayBuffers.Get().(*bytes.Buffer)
 	}
 	r.pending.Write(b)
-	if r.pending.Len() >= relayBuffer && !r.drain.closed {
+	if r.pending.Len() >= relayBuffer && !r.drain.closed.Load() {
 		r.conn.Pause(relayPause)
 	}
 	if r.upload != nil {

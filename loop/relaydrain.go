@@ -22,8 +22,8 @@ type relayDrain struct {
 
 	// Owned by the reader.
 	buffered int
-	closed   bool // the relay takes all input without a pause
 
+	closed          atomic.Bool  // by the client; the relay then takes all input without a pause
 	rest            atomic.Int64 // its part of Server.relayRest
 	moved, answered atomic.Bool  // the destination has taken input, or sent output, since the last check
 	finished        atomic.Bool  // it has all input
@@ -49,7 +49,7 @@ func (d *relayDrain) Closed() {
 		c.Abort(nil)
 		return
 	}
-	d.closed = true
+	d.closed.Store(true)
 	c.Resume(relayPause)
 }
 
@@ -65,6 +65,9 @@ func (d *relayDrain) linger(ended <-chan struct{}) {
 		case <-ended:
 			return
 		case <-d.relay.conn.srv.accepting:
+			if d.closed.Load() && !d.finished.Load() {
+				d.logLoss("this node is stopping")
+			}
 			return
 		case <-time.After(relayLinger):
 		}

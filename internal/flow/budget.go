@@ -68,6 +68,7 @@ type Budget struct {
 	objects, declared, declaredCap atomic.Int64
 	compression                    atomic.Int64 // see ReserveCompression
 	unstored                       atomic.Int64 // see CountUnstored
+	readAhead                      atomic.Int64 // see AddReadAhead
 
 	// held is all incomplete input. unannounced is the part that no admitted message covers.
 	held, inputCap atomic.Int64

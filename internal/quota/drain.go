@@ -141,8 +141,10 @@ func (d *Drain) Update(s DrainState) bool {
 	d.all, d.size, d.closed, d.throttled = all, size, s.Closed, s.Closed && isRate && !s.Held
 	d.count(1)
 	switch {
-	case !d.closed: // input that is read ahead must still fit when it reveals a close
-		return all.open.bytes < all.maxBytes/2 && all.open.bytes+all.closed.bytes < all.maxBytes/4*3
+	case !d.closed:
+		// A connection leaves as much room as it takes, so that a flood cannot take all of it. Input that
+		// is read ahead must also still fit when it reveals a close.
+		return size < all.maxBytes/2-all.open.bytes && all.open.bytes+all.closed.bytes < all.maxBytes/4*3
 	case joins && all.closed.conns > maxDrains:
 		return false
 	}

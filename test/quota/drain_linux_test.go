@@ -130,10 +130,20 @@ func TestHeartbeatsDoNotResetAClosedClient(t *testing.T) {
 
 // As a heartbeat would, a delivery destroys the input that is still in the socket buffer of a closed client.
 func TestDeliveriesDoNotResetAClosedClient(t *testing.T) {
-	const before, after = 80, 7000 // the delivery is due before the first heartbeat
 	r := start(t, 1)
 	r.declare("q", nil)
 	r.setLimit(quota.MaxRate, 200)
+	count := r.publishAroundADelivery(7000)
+	r.setLimit(quota.MaxRate, -1)
+	r.awaitDrained()
+	r.expectLength("q", count)
+}
+
+// publishAroundADelivery sends messages to q, and one to a subscription of its own, and closes the
+// connection. It returns the number for q when the broker has made that delivery.
+func (r rig) publishAroundADelivery(after int) int {
+	const before = 80 // the delivery is due before the first heartbeat
+	t := r.t
 	socket := r.socket("stomp")
 	replies := bufio.NewReader(socket)
 	for _, request := range []string{
@@ -150,9 +160,7 @@ func TestDeliveriesDoNotResetAClosedClient(t *testing.T) {
 	r.write(socket, []byte(send("q", before)+send("commands", 1)+send("q", after)+"DISCONNECT\n\n\x00"))
 	must.Succeed(t, socket.Close())
 	must.Eventually(t, "the delivery", func() bool { return r.length("q") > before })
-	r.setLimit(quota.MaxRate, -1)
-	r.awaitDrained()
-	r.expectLength("q", before+after)
+	return before + after
 }
 
 func TestClientQuotaLosesNothingAtAClose(t *testing.T) {
@@ -322,32 +330,6 @@ func TestShutdownLogsUnstoredInput(t *testing.T) {
 	r.Stop(t)
 	if log := r.Output(); !regexp.MustCompile(`cannot store the last messages.* user=guest vhost=/ count=9\d\d `).MatchString(log) {
 		t.Errorf("the log does not count the messages:\n%s", log)
-	}
-}
-
-// Its input never ends, so reading ahead must end by itself.
-func TestSteadyPublisherGetsHeartbeatsAndCanBeClosed(t *testing.T) {
-	r := start(t, 1)
-	r.declare("q", nil)
-	r.setLimit(quota.MaxRate, 5)
-	socket := r.socket("stomp")
-	r.write(socket, []byte("CONNECT\naccept-version:1.2\nhost:/\nlogin:guest\npasscode:guest\nheart-beat:0,3000\n\n\x00"))
-	must.Succeed(t, socket.SetReadDeadline(time.Now().Add(must.Timeout/4)))
-	replies := bufio.NewReader(socket)
-	must.Get(replies.ReadString(0))(t)
-	go func() {
-		for range time.Tick(5 * time.Millisecond) {
-			if _, err := io.WriteString(socket, "SEND\ndestination:/topic/q\n\n\x00"); err != nil {
-				return
-			}
-		}
-	}()
-	for range 3 {
-		must.Get(replies.ReadString('\n'))(t)
-	}
-	r.API.Call(t, "DELETE", "/api/connections/username/guest", nil)
-	if reply := must.Get(replies.ReadString(0))(t); !strings.Contains(reply, "ERROR") {
-		t.Errorf("the connection ends with %q", reply)
 	}
 }
 

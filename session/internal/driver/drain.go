@@ -44,6 +44,7 @@ type drainer struct {
 	share      *quota.Drain // nil before account
 	ownRate    bool         // see BeginWait
 	buffered   int
+	counted    int  // see countReadAhead
 	grew, full bool // while reading ahead
 	afterAhead []func(complete bool)
 	pingWaits  bool // see DeferPong
@@ -133,10 +134,22 @@ func (k *drainer) account() bool {
 		Bytes: k.memory(), Closed: d.Draining(), OwnRate: k.ownRate,
 		Held: k.loginWaits.Load() || d.suspended || d.b.Alarmed(),
 	})
-	if !fits && d.Draining() {
+	if !d.Draining() {
+		return k.countReadAhead(k.buffered) && fits
+	}
+	k.countReadAhead(0)
+	if !fits {
 		d.discard(causeBound)
 	}
 	return fits
+}
+
+// countReadAhead sets the connection's part of the bound that all vhosts and users share. As in
+// quota.Drain.Update, a connection leaves as much room as it takes.
+func (k *drainer) countReadAhead(size int) (fits bool) {
+	change := size - k.counted
+	k.counted = size
+	return int64(size) < k.d.b.Budget().AddReadAhead(int64(change))
 }
 
 // memory returns the bytes that count toward the bounds. Those of an open connection limit only reading
@@ -261,7 +274,7 @@ func (d *Driver) AfterReadAhead(f func(complete bool)) {
 	k.full = d.b.Alarmed() || !k.account()
 	k.input.ReadAhead(!k.full)
 	k.input.CheckClosed()
-	k.awaitQuiet(maxReadAhead)
+	k.awaitQuiet(min(maxReadAhead, time.Duration(d.sendAfter.Load()/2))) // a heartbeat can wait behind it
 }
 
 func (k *drainer) awaitQuiet(left time.Duration) {
@@ -392,6 +405,7 @@ func (d *Driver) LoginWaits() bool {
 func (d *Driver) endDrain() {
 	if k := d.drainer.Load(); k != nil {
 		k.input.ReadAhead(false)
+		k.countReadAhead(0)
 		if k.share != nil {
 			k.share.Release()
 		}
