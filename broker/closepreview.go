@@ -177,7 +177,7 @@ func (all departureSet) add(c *Conn) {
 	}
 	channels := slices.Clone(c.channels)
 	c.mu.Unlock()
-	for _, ch := range channels {
+	for _, ch := range slices.Backward(channels) { // as Conn.release closes them
 		ch.addDeliveriesTo(all)
 	}
 }

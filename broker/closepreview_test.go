@@ -195,3 +195,35 @@ func BenchmarkPreviewOfClosing(b *testing.B) {
 		})
 	}
 }
+
+// hold takes the next n messages of a queue without acknowledging them.
+func (c *client) hold(queue string, n int) {
+	for range n {
+		_, e := c.ch.Get(queue, false, func(*Delivery, int) {})
+		c.ok(e)
+		c.end()
+	}
+}
+
+// expectLossOfClosing closes the client, and compares the prediction with the trash of "q".
+func (n *testNode) expectLossOfClosing(hung *client, lost, guarded int) {
+	n.t.Helper()
+	r := new(Review)
+	got := r.AddClosing(n.b, []ConnRef{{hung.Conn}}, new(false))
+	hung.Close()
+	n.elapse(1000)
+	if trashed := n.lostMessages([]string{"q"}); r.Lost != lost || trashed != lost || got != guarded {
+		n.t.Errorf("predicted %d, trashed %d and guarded %d, want %d, %d and %d", r.Lost, trashed, got, lost, lost, guarded)
+	}
+}
+
+// A quorum queue drops the first message that returns, which need not be its oldest.
+func TestCloseReturnsToAQuorumQueueInDeliveryOrder(t *testing.T) {
+	n := newTestNode(t).useTrash(TrashOptions{})
+	n.classic("q", word("x-queue-type", "quorum"), number("x-max-length-bytes", 10))
+	n.put("q", "largest h h h")
+	hung := connect(t, n.b)
+	hung.hold("q", 4)
+	n.put("q", "new")
+	n.expectLossOfClosing(hung, 3, 3)
+}

@@ -57,7 +57,8 @@ func NewDeparture(q Source, expiryDisabled bool) *Departure {
 	return &Departure{q: q, cfg: &q.Settings().Config, noExpiry: expiryDisabled}
 }
 
-// Requeue adds a delivery. channel and tag are the arguments of Source.Delivered.
+// Requeue adds a delivery. The calls must have the order of the real requeues. channel and tag are
+// the arguments of Source.Delivered.
 func (d *Departure) Requeue(e *queue.Entry, channel any, tag uint64, now int64) (expired bool) {
 	expires := e.Expiry != 0 && !d.noExpiry
 	fate := returns
@@ -87,6 +88,9 @@ func (d *Departure) record(e *queue.Entry, channel any, tag uint64, fate fate) {
 		d.deliveries = slices.Grow(d.deliveries, len(d.deliveries))
 	}
 	place := e.Place(false)
+	if d.cfg.Quorum && !d.cfg.Grouped { // such a queue keeps deliveries in the order of their return
+		place.Key = uint64(len(d.deliveries) + 1)
+	}
 	d.deliveries = append(d.deliveries, delivery{tag, place.Key, int32(len(d.channels) - 1), e.Size, place.Priority, fate})
 }
 
