@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 )
 
@@ -226,4 +227,29 @@ func TestCloseReturnsToAQuorumQueueInDeliveryOrder(t *testing.T) {
 	hung.hold("q", 4)
 	n.put("q", "new")
 	n.expectLossOfClosing(hung, 3, 3)
+}
+
+func TestExpiredDeliveriesPushOutOlderOnes(t *testing.T) {
+	for name, c := range map[string]struct {
+		expirations   []int64
+		lost, guarded int
+	}{
+		"expired last":  {[]int64{-1, -1, 500, 500}, 4, 2},
+		"expired first": {[]int64{500, 500, -1, -1}, 2, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newTestNode(t).useTrash(TrashOptions{})
+			n.classic("q", number("x-max-length", 4))
+			for _, ms := range c.expirations {
+				a := message.Attributes{Encoding: message.AMQP, Expiration: ms, Persistent: true}
+				n.ok(n.ch.Publish(&Publish{Msg: message.New(a, nil, []byte("q"), nil, 0)}))
+			}
+			n.commit()
+			hung := connect(t, n.b)
+			hung.hold("q", 4)
+			n.put("q", "new new")
+			n.elapse(1000)
+			n.expectLossOfClosing(hung, c.lost, c.guarded)
+		})
+	}
 }

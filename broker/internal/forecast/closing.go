@@ -28,9 +28,11 @@ type Departure struct {
 	deliveries []delivery // omits those that cannot leave the queue
 	fates      [fates]int
 	bytes      int64 // of the deliveries that return
-	expiring   int   // deliveries that return with a TTL
-	excess     int   // messages that leave the queue for them
-	unused     bool  // no consumer remains
+	stale      int   // expired deliveries that return, and take room until they reach the head
+	staleBytes int64
+	expiring   int  // deliveries that return with a TTL
+	excess     int  // messages that leave the queue for them
+	unused     bool // no consumer remains
 }
 
 // delivery is an unacknowledged message, without a reference to it.
@@ -40,6 +42,7 @@ type delivery struct {
 	size      uint32
 	priority  uint8
 	fate      fate
+	stale     bool // see Departure.stale
 }
 
 // fate is what a requeue does with a delivery, before the length limits apply.
@@ -61,11 +64,16 @@ func NewDeparture(q Source, expiryDisabled bool) *Departure {
 // the arguments of Source.Delivered.
 func (d *Departure) Requeue(e *queue.Entry, channel any, tag uint64, now int64) (expired bool) {
 	expires := e.Expiry != 0 && !d.noExpiry
-	fate := returns
+	atLimit := d.cfg.DeliveryLimit != queue.None && int64(e.Deliveries) >= d.cfg.DeliveryLimit
+	fate, stale := returns, false
 	switch {
 	case expires && e.Expiry <= now:
-		fate = hasExpired
-	case d.cfg.DeliveryLimit != queue.None && int64(e.Deliveries) >= d.cfg.DeliveryLimit:
+		fate, stale = hasExpired, !atLimit
+		if stale {
+			d.stale++
+			d.staleBytes += int64(e.Size)
+		}
+	case atLimit:
 		fate = exceedsDeliveryLimit
 	default:
 		d.bytes += int64(e.Size)
@@ -75,12 +83,12 @@ func (d *Departure) Requeue(e *queue.Entry, channel any, tag uint64, now int64) 
 	}
 	d.fates[fate]++
 	if fate != returns || d.cfg.Bounded() {
-		d.record(e, channel, tag, fate)
+		d.record(e, channel, tag, fate, stale)
 	}
 	return fate == hasExpired
 }
 
-func (d *Departure) record(e *queue.Entry, channel any, tag uint64, fate fate) {
+func (d *Departure) record(e *queue.Entry, channel any, tag uint64, fate fate, stale bool) {
 	if len(d.channels) == 0 || d.channels[len(d.channels)-1] != channel {
 		d.channels = append(d.channels, channel)
 	}
@@ -91,12 +99,17 @@ func (d *Departure) record(e *queue.Entry, channel any, tag uint64, fate fate) {
 	if d.cfg.Quorum && !d.cfg.Grouped { // such a queue keeps deliveries in the order of their return
 		place.Key = uint64(len(d.deliveries) + 1)
 	}
-	d.deliveries = append(d.deliveries, delivery{tag, place.Key, int32(len(d.channels) - 1), e.Size, place.Priority, fate})
+	d.deliveries = append(d.deliveries, delivery{tag, place.Key, int32(len(d.channels) - 1), e.Size, place.Priority, fate, stale})
 }
 
-// MessageAt implements origin. eachDelivery has sorted the deliveries by then.
+// find requires that eachDelivery has sorted the deliveries.
+func (d *Departure) find(at queue.Place) (i int, found bool) {
+	return slices.BinarySearchFunc(d.deliveries, at.Key, func(x delivery, rank uint64) int { return cmp.Compare(x.rank, rank) })
+}
+
+// MessageAt implements origin.
 func (d *Departure) MessageAt(at queue.Place) *message.Message {
-	i, found := slices.BinarySearchFunc(d.deliveries, at.Key, func(x delivery, rank uint64) int { return cmp.Compare(x.rank, rank) })
+	i, found := d.find(at)
 	if !found {
 		return nil
 	}
@@ -182,7 +195,7 @@ func (p *Queue) expectDeliveries(d *Departure) {
 func (p *Queue) applyRequeue() {
 	d := p.departure
 	p.discardDeliveries(exceedsDeliveryLimit, queue.DeliveryLimit)
-	if d.fates[returns] > 0 && p.overflows() {
+	if d.fates[returns]+d.stale > 0 && p.overflows() {
 		p.startTrial()
 		p.forwardAllIfUnordered()
 	}
@@ -193,20 +206,20 @@ func (p *Queue) applyRequeue() {
 func (p *Queue) overflows() bool {
 	sm := p.q.LockState()
 	defer p.q.UnlockState()
-	cfg := &p.settings.Config
-	return cfg.Overflow == queue.DropHead && !sm.HasRoom(cfg, p.growth, p.growthBytes)
+	cfg, d := &p.settings.Config, p.departure
+	return cfg.Overflow == queue.DropHead && !sm.HasRoom(cfg, p.growth+d.stale, p.growthBytes+d.staleBytes)
 }
 
-// eachDelivery passes the deliveries with a fate to visit.
-func (p *Queue) eachDelivery(fate fate, visit func(source queue.Source, size int)) {
+// eachDelivery passes the selected deliveries to visit.
+func (p *Queue) eachDelivery(selects func(delivery) bool, visit func(source queue.Source, size int)) {
 	d := p.departure
-	if d == nil || d.fates[fate] == 0 {
+	if d == nil || !slices.ContainsFunc(d.deliveries, selects) {
 		return
 	}
 	slices.SortFunc(d.deliveries, func(a, b delivery) int { return cmp.Compare(a.rank, b.rank) })
 	id := p.f.intern(lineage{root: d})
 	for _, x := range d.deliveries {
-		if x.fate == fate {
+		if selects(x) {
 			visit(queue.Source{Lineage: id, Place: queue.Place{Priority: x.priority, Key: x.rank}}, int(x.size))
 		}
 	}
@@ -214,11 +227,24 @@ func (p *Queue) eachDelivery(fate fate, visit func(source queue.Source, size int
 
 // returnDeliveries adds the requeued messages to a new trial.
 func (p *Queue) returnDeliveries() {
-	p.eachDelivery(returns, func(source queue.Source, size int) { p.trial.Publish(nil, size, source, nil) })
+	takesRoom := func(x delivery) bool { return x.fate == returns || x.stale }
+	p.eachDelivery(takesRoom, func(source queue.Source, size int) { p.trial.Publish(nil, size, source, nil) })
+}
+
+// withoutStale omits expired deliveries from removed messages, because Close counts them by itself.
+func (p *Queue) withoutStale(batch []queue.Dead) []queue.Dead {
+	d := p.departure
+	if d == nil || d.stale == 0 {
+		return batch
+	}
+	return slices.DeleteFunc(batch, func(dead queue.Dead) bool {
+		i, found := d.find(p.trial.SourceOf(&dead.Entry, 0).Place)
+		return dead.Entry.Redelivered && found && d.deliveries[i].stale
+	})
 }
 
 func (p *Queue) discardDeliveries(fate fate, reason queue.Reason) {
-	p.eachDelivery(fate, func(source queue.Source, size int) {
+	p.eachDelivery(func(x delivery) bool { return x.fate == fate }, func(source queue.Source, size int) {
 		p.unacked++
 		p.discard(source, size, reason)
 	})

@@ -281,6 +281,7 @@ func (p *Queue) remove(batch []queue.Dead) {
 	if len(batch) > 1 {
 		runtime.Gosched() // with one P, an event loop would otherwise wait for the preemption
 	}
+	batch = p.withoutStale(batch)
 	for i := range batch {
 		p.arrivals.noteRemoval(&batch[i].Entry)
 		if batch[i].Entry.Redelivered {
