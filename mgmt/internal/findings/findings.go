@@ -78,7 +78,7 @@ type Links interface {
 
 // Report returns the findings that r may see, the most severe first.
 func (s *Source) Report(r *Reader, patience time.Duration, now time.Time) ops.Report {
-	d := &doctor{Source: s, patience: patience, now: now, onlyUser: r.OnlyUser, administrator: r.Administrator}
+	d := &doctor{Source: s, patience: patience, now: now, onlyUser: r.OnlyUser, administrator: r.Administrator, previewTime: maxPreviewTime}
 	if r.Links != nil {
 		d.shovels(r.Links, r.ShovelVHosts)
 		d.federation(r.Links, r.VHosts)

@@ -30,6 +30,8 @@ const (
 	// stalledLong is from when a consumer is reported that has room for more messages, but settles none.
 	// FireMQQueueStalled in alerts.yml waits as long.
 	stalledLong = 3 * time.Minute
+	// maxPreviewTime is the time after which a report previews no further close.
+	maxPreviewTime = 250 * time.Millisecond
 	// maxFindings bounds a report; the rest is counted.
 	maxFindings = 500
 )
@@ -44,6 +46,8 @@ type doctor struct {
 	keepAll bool
 	counts  []metrics.FindingCount // of all findings, like total
 	total   int
+
+	previewTime time.Duration // that remains for lossOfClosing; 0 if only the counts are needed
 
 	onlyUser      string // the reader sees only this user's connections; empty: all connections
 	administrator bool   // the reader may see permissions
@@ -466,9 +470,14 @@ func (d *doctor) consumers(vhosts []string) {
 			continue
 		}
 		if fixes != nil {
-			if lost := d.lossOfClosing(h.Connection.Name, losses); lost > 0 {
+			preview := closeConnection.add("--dry-run").of(h.Connection.Name)
+			switch lost, known := d.lossOfClosing(h.Connection.Name, losses); {
+			case !known:
+				f.Action = strings.TrimSuffix(f.Action, closingRequeues) + `Closing its connection may lose messages. Preview that with "%s".`
+				fixes = []any{fixes[0], preview}
+			case lost > 0:
 				f.Action = strings.TrimSuffix(f.Action, closingRequeues) + `Closing its connection would lose %s. Preview that with "%s".`
-				fixes = []any{fixes[0], count(lost, "message", "messages"), closeConnection.add("--dry-run").of(h.Connection.Name)}
+				fixes = []any{fixes[0], count(lost, "message", "messages"), preview}
 			}
 		}
 		d.find(f, fixes...)
@@ -477,15 +486,19 @@ func (d *doctor) consumers(vhosts []string) {
 
 const closingRequeues = `Closing its connection with "%s" requeues them.`
 
-// lossOfClosing caches its results in known, because a connection can have a finding for each queue.
-func (d *doctor) lossOfClosing(connection string, known map[string]int) int {
+// lossOfClosing caches its results in losses, because a connection can have a finding for each queue.
+func (d *doctor) lossOfClosing(connection string, losses map[string]int) (lost int, known bool) {
+	lost, known = losses[connection]
 	c, exists := d.Broker.FindConnection(connection)
-	if _, cached := known[connection]; exists && !cached {
-		var r broker.Review
-		r.AddClosing(d.Broker, []broker.ConnRef{c}, nil)
-		known[connection] = r.Lost
+	if known || !exists || d.previewTime <= 0 {
+		return lost, known || !exists
 	}
-	return known[connection]
+	began := time.Now()
+	var r broker.Review
+	r.AddClosing(d.Broker, []broker.ConnRef{c}, nil)
+	d.previewTime -= time.Since(began)
+	losses[connection] = r.Lost
+	return r.Lost, true
 }
 
 // connections looks for those that are not read.

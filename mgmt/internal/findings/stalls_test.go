@@ -104,3 +104,24 @@ func TestStallsOverTime(t *testing.T) {
 		})
 	}
 }
+
+func TestReportBoundsItsPreviewsOfCloses(t *testing.T) {
+	s, b := watchedBroker(t, broker.Options{})
+	p := newClient(t, b)
+	if _, e := p.c.DeclareQueue(&broker.QueueDeclare{Name: "q", Durable: true}); e != nil {
+		t.Fatal(e)
+	}
+	p.publish("q", 1)
+	consumer, e := p.ch.Consume(&broker.ConsumeArgs{Queue: "q", Tag: "worker"})
+	if e != nil {
+		t.Fatal(e)
+	}
+	consumer.Start()
+	for remaining, want := range map[time.Duration]string{maxPreviewTime: "requeues them", 0: "may lose messages"} {
+		d := &doctor{Source: s, patience: patience, now: time.Now().Add(time.Hour), previewTime: remaining}
+		d.consumers([]string{"/"})
+		if found := d.result().Findings; len(found) != 1 || !strings.Contains(found[0].Action, want) {
+			t.Errorf("with %v: got %+v, want an action with %q", remaining, found, want)
+		}
+	}
+}
