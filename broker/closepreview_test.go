@@ -253,3 +253,13 @@ func TestExpiredDeliveriesPushOutOlderOnes(t *testing.T) {
 		})
 	}
 }
+
+func TestDelayedRetriesOfAClosePushOutReadyMessages(t *testing.T) {
+	n := newTestNode(t).useTrash(TrashOptions{})
+	n.classic("q", retryAfter("all", 500, word("x-queue-type", "quorum"), number("x-max-length-bytes", 7))...)
+	n.put("q", "large")
+	hung := connect(t, n.b)
+	hung.hold("q", 1)
+	n.put("q", "a b c d e")
+	n.expectLossOfClosing(hung, 3, 3)
+}

@@ -225,8 +225,13 @@ func (p *Queue) eachDelivery(selects func(delivery) bool, visit func(source queu
 	}
 }
 
-// returnDeliveries adds the requeued messages to a new trial.
-func (p *Queue) returnDeliveries() {
+// returnDeliveries adds the requeued messages to a new trial, which is about to get cfg.
+func (p *Queue) returnDeliveries(cfg queue.Config) {
+	// Deliveries that wait for a retry take room, but only ready messages can leave for them.
+	if d := p.departure; d != nil && p.settings.Retry.Delay(true, 1, 1, 0) > 0 {
+		lowerLimits(&cfg, d.fates[returns]+d.stale, d.bytes+d.staleBytes)
+		p.trial.Reconfigure(cfg, p.remove)
+	}
 	takesRoom := func(x delivery) bool { return x.fate == returns || x.stale }
 	p.eachDelivery(takesRoom, func(source queue.Source, size int) { p.trial.Publish(nil, size, source, nil) })
 }

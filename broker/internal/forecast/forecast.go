@@ -179,7 +179,7 @@ func (p *Queue) startTrial() {
 		sm = p.q.LockState()
 	}
 	p.q.UnlockState()
-	p.returnDeliveries()
+	p.returnDeliveries(cfg)
 	p.trial.Reconfigure(cfg, p.remove)
 	if p.departure != nil {
 		p.departure.excess = p.arrivals.removed

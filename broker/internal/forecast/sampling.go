@@ -29,8 +29,13 @@ func (p *Queue) copyHead(sm *queue.Queue, cfg *queue.Config) {
 		}
 	})
 	p.uncopied = sm.Len() + retries - p.copied
+	lowerLimits(cfg, p.uncopied, bytes)
+}
+
+// lowerLimits reserves room for n messages that a trial does not have.
+func lowerLimits(cfg *queue.Config, n int, bytes int64) {
 	if cfg.MaxLength != queue.None {
-		cfg.MaxLength = max(cfg.MaxLength-int64(p.uncopied), 0)
+		cfg.MaxLength = max(cfg.MaxLength-int64(n), 0)
 	}
 	if cfg.MaxBytes != queue.None {
 		cfg.MaxBytes = max(cfg.MaxBytes-bytes, 0)
