@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 )
 
@@ -194,4 +195,71 @@ func BenchmarkPreviewOfClosing(b *testing.B) {
 			}
 		})
 	}
+}
+
+// hold takes the next n messages of a queue without acknowledging them.
+func (c *client) hold(queue string, n int) {
+	for range n {
+		_, e := c.ch.Get(queue, false, func(*Delivery, int) {})
+		c.ok(e)
+		c.end()
+	}
+}
+
+// expectLossOfClosing closes the client, and compares the prediction with the trash of "q".
+func (n *testNode) expectLossOfClosing(hung *client, lost, guarded int) {
+	n.t.Helper()
+	r := new(Review)
+	got := r.AddClosing(n.b, []ConnRef{{hung.Conn}}, new(false))
+	hung.Close()
+	n.elapse(1000)
+	if trashed := n.lostMessages([]string{"q"}); r.Lost != lost || trashed != lost || got != guarded {
+		n.t.Errorf("predicted %d, trashed %d and guarded %d, want %d, %d and %d", r.Lost, trashed, got, lost, lost, guarded)
+	}
+}
+
+// A quorum queue drops the first message that returns, which need not be its oldest.
+func TestCloseReturnsToAQuorumQueueInDeliveryOrder(t *testing.T) {
+	n := newTestNode(t).useTrash(TrashOptions{})
+	n.classic("q", word("x-queue-type", "quorum"), number("x-max-length-bytes", 10))
+	n.put("q", "largest h h h")
+	hung := connect(t, n.b)
+	hung.hold("q", 4)
+	n.put("q", "new")
+	n.expectLossOfClosing(hung, 3, 3)
+}
+
+func TestExpiredDeliveriesPushOutOlderOnes(t *testing.T) {
+	for name, c := range map[string]struct {
+		expirations   []int64
+		lost, guarded int
+	}{
+		"expired last":  {[]int64{-1, -1, 500, 500}, 4, 2},
+		"expired first": {[]int64{500, 500, -1, -1}, 2, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newTestNode(t).useTrash(TrashOptions{})
+			n.classic("q", number("x-max-length", 4))
+			for _, ms := range c.expirations {
+				a := message.Attributes{Encoding: message.AMQP, Expiration: ms, Persistent: true}
+				n.ok(n.ch.Publish(&Publish{Msg: message.New(a, nil, []byte("q"), nil, 0)}))
+			}
+			n.commit()
+			hung := connect(t, n.b)
+			hung.hold("q", 4)
+			n.put("q", "new new")
+			n.elapse(1000)
+			n.expectLossOfClosing(hung, c.lost, c.guarded)
+		})
+	}
+}
+
+func TestDelayedRetriesOfAClosePushOutReadyMessages(t *testing.T) {
+	n := newTestNode(t).useTrash(TrashOptions{})
+	n.classic("q", retryAfter("all", 500, word("x-queue-type", "quorum"), number("x-max-length-bytes", 7))...)
+	n.put("q", "large")
+	hung := connect(t, n.b)
+	hung.hold("q", 1)
+	n.put("q", "a b c d e")
+	n.expectLossOfClosing(hung, 3, 3)
 }

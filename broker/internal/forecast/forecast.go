@@ -179,7 +179,7 @@ func (p *Queue) startTrial() {
 		sm = p.q.LockState()
 	}
 	p.q.UnlockState()
-	p.returnDeliveries()
+	p.returnDeliveries(cfg)
 	p.trial.Reconfigure(cfg, p.remove)
 	if p.departure != nil {
 		p.departure.excess = p.arrivals.removed
@@ -281,6 +281,7 @@ func (p *Queue) remove(batch []queue.Dead) {
 	if len(batch) > 1 {
 		runtime.Gosched() // with one P, an event loop would otherwise wait for the preemption
 	}
+	batch = p.withoutStale(batch)
 	for i := range batch {
 		p.arrivals.noteRemoval(&batch[i].Entry)
 		if batch[i].Entry.Redelivered {
