@@ -263,3 +263,33 @@ func TestDelayedRetriesOfAClosePushOutReadyMessages(t *testing.T) {
 	n.put("q", "a b c d e")
 	n.expectLossOfClosing(hung, 3, 3)
 }
+
+// The first dead letter uses up the sample, and the others have another route.
+func TestCloseAssumesEveryRouteOfAnUnreadLetter(t *testing.T) {
+	const lost = 8
+	for _, overflow := range []string{"drop-head", "reject-publish"} {
+		n := newTestNode(t).useTrash(TrashOptions{})
+		n.classic("wide")
+		n.classic("narrow", number("x-max-length", 1), word("x-overflow", overflow))
+		n.classic("q", number("x-max-length", 10), word("x-dead-letter-exchange", "amq.direct"))
+		for _, key := range []string{"wide", "narrow"} {
+			n.ok(n.BindQueue(key, "amq.direct", key, nil))
+			n.ok(n.BindQueue("q", "amq.topic", key, nil))
+		}
+		a := message.Attributes{Encoding: message.AMQP, Expiration: -1, Persistent: true}
+		n.ok(n.ch.Publish(&Publish{Msg: message.New(a, []byte("amq.topic"), []byte("wide"), nil, 1<<20)}))
+		for range 9 {
+			n.ok(n.ch.Publish(&Publish{Msg: message.New(a, []byte("amq.topic"), []byte("narrow"), nil, 1)}))
+		}
+		n.commit()
+		hung := connect(t, n.b)
+		hung.hold("q", 10)
+		n.put("q", strings.Repeat("new ", 10))
+		r := new(Review)
+		guarded := r.AddClosing(n.b, []ConnRef{{hung.Conn}}, new(false))
+		hung.Close()
+		if trashed := n.lostMessages([]string{"q", "narrow"}); r.Lost != lost || guarded != lost || trashed != lost {
+			t.Errorf("%s: predicted %d, guarded %d and trashed %d, want %d", overflow, r.Lost, guarded, trashed, lost)
+		}
+	}
+}

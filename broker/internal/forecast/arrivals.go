@@ -75,9 +75,9 @@ func (f *Forecast) Migrate(q Source, s *catalog.Effective, a moves.Arrival, resu
 	if !overflows || result.NeedsBytes || later > 0 || a.Messages > maxMigrated {
 		return
 	}
-	f.settings[q], f.samples = s, map[uint16]sample{}
+	f.settings[q], f.samples, f.copiesHeads = s, map[uint16]sample{}, true
 	p := f.Of(q)
-	source := queue.Source{Lineage: f.intern(lineage{root: standIn(a.Queue)})}
+	var source queue.Source // the routing keys are unknown, so their dead letters count as lost
 	size := int(min(max(a.Bytes, 0)/int64(a.Messages), math.MaxInt32))
 	for range a.Messages {
 		p.noteArrival(nil, new(message.Attributes), size)
@@ -88,13 +88,6 @@ func (f *Forecast) Migrate(q Source, s *catalog.Effective, a moves.Arrival, resu
 	if !slices.ContainsFunc(f.order, (*Queue).exceedsCopy) {
 		result.Lost = &lost
 	}
-}
-
-// standIn is the origin of messages whose content is unknown. They have it as their routing key.
-type standIn string
-
-func (key standIn) MessageAt(queue.Place) *message.Message {
-	return message.New(message.Attributes{Encoding: message.AMQP, Expiration: -1}, nil, []byte(key), nil, 0)
 }
 
 // measureRoom sets how many messages fit before any leaves. It returns the first result of readyLater.

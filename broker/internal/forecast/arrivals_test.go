@@ -35,8 +35,8 @@ func TestMigrate(t *testing.T) {
 		{"a max=2", 5, 2, 3},
 		{"a has=wxyz max-length-bytes=4", 2, 0, 4}, // each has two bytes
 		{"a max=2 overflow=reject-publish", 5, 2, unknown},
-		{"a max=2 dlx=b; b max=1 dlx=c; c", 5, 2, 0},
-		{"a max=2 dlx=b; b max=1 dlx=c; c max=1", 5000, 2, 4996},
+		{"a has=xy max=2 dlx=b; b max=1 dlx=c; c", 2, 0, 0},
+		{"a has=xy max=2 dlx=b; b max=1 dlx=c; c", 5, 0, 3}, // the routes of its own messages are unknown
 		{"a max=2", maxMigrated + 1, 2, unknown},
 	} {
 		q, f := topology(c.queues)["a"], moves.Forecast{Room: c.messages}

@@ -123,8 +123,17 @@ type Closing struct {
 }
 
 // Close forecasts the close of connections, with the bounds of sampling.go.
-func Close(now int64, departures []*Departure) (c Closing) {
+func Close(now int64, departures []*Departure) Closing {
 	f := New(now)
+	f.copiesHeads = true
+	c := f.close(departures)
+	if slices.ContainsFunc(f.order, (*Queue).exceedsCopy) {
+		return New(now).close(departures)
+	}
+	return c
+}
+
+func (f *Forecast) close(departures []*Departure) (c Closing) {
 	f.samples, f.deleted = map[uint16]sample{}, map[Source]bool{}
 	// All deliveries take their room first, which is the worst order for a queue that rejects.
 	var requeued []*Queue
@@ -147,6 +156,7 @@ func Close(now int64, departures []*Departure) (c Closing) {
 	var last *Departure
 	for _, p := range requeued {
 		d, before := p.departure, f.dropped
+		d.excess, d.Lost = 0, 0
 		p.applyRequeue()
 		if d.Removed > 0 {
 			d.Lost = f.dropped - before

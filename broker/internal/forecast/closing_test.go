@@ -7,6 +7,7 @@ import (
 
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
+	"github.com/firemq/firemq/route"
 )
 
 func (q *fake) Consumers() int { return 1 }
@@ -15,6 +16,20 @@ func (q *fake) Consumers() int { return 1 }
 func (q *fake) Delivered(channel any, _ uint64) *message.Message {
 	q.reads++
 	return newMessage("", channel.(string))
+}
+
+// Topology binds each queue's dead-letter exchange to the queues that its name lists.
+func (q *fake) Topology() Topology {
+	v := &fakeVHost{all: q.all}
+	for _, source := range q.all {
+		if x := source.settings.DeadLetterExchange; x != nil {
+			for binding := range strings.SplitSeq(*x, ",") {
+				name, _, _ := strings.Cut(binding, ":")
+				v.bindings = append(v.bindings, route.Binding{Source: *x, Dest: name})
+			}
+		}
+	}
+	return v
 }
 
 // holding returns a departure with the first n messages of a queue, which has room for that many.
@@ -85,7 +100,7 @@ func TestCloseReadsFewBodies(t *testing.T) {
 	}
 }
 
-func TestCloseCopiesOnlyTheHeadOfALongQueue(t *testing.T) {
+func TestCloseOfALongQueue(t *testing.T) {
 	long := " has=" + strings.Repeat("x", 10_000)
 	for _, c := range []struct {
 		queues string
@@ -96,7 +111,7 @@ func TestCloseCopiesOnlyTheHeadOfALongQueue(t *testing.T) {
 		{"a size=2 max-length-bytes=19981" + long, 20, "a loses 10"},
 		{"a max=7000" + long, 3000, "a loses 3000"},
 		{"a has=wxyz max=2 dlx=b; b max=10001" + long, 2, "b loses 1"},
-		{"a has=wxyz size=3000 max=3 dlx=b; b max-length-bytes=10000" + long, 1, "b loses 1025, b risks 8976"},
+		{"a has=wxyz size=3000 max=3 dlx=b; b max-length-bytes=10000" + long, 1, "b loses 3000"},
 	} {
 		all := topology(c.queues)
 		if got := risksOf(Close(1, []*Departure{holding(all["a"], c.held)}).Effects); got != c.want {

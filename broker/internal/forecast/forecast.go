@@ -49,8 +49,9 @@ type Forecast struct {
 	step        int   // counts the trims that end before the next begins; see nextStep
 	letterBytes int64 // of the dead letters so far, with letterOverhead
 
-	deleted map[Source]bool   // by the action, so they accept no dead letter
-	samples map[uint16]sample // by lineage; nil unless the work is bounded; see sampling.go
+	deleted     map[Source]bool   // by the action, so they accept no dead letter
+	copiesHeads bool              // see copyHead
+	samples     map[uint16]sample // by lineage; nil unless the work is bounded; see sampling.go
 
 	returning []returningLetter
 	amplifies bool // a dead letter has had several targets, or a target that can make several of it
@@ -77,6 +78,7 @@ type Queue struct {
 	busy bool
 
 	copied, uncopied int        // see copyHead
+	targets          []Source   // nil until reachable needs them
 	departure        *Departure // nil unless the action requeues its deliveries
 
 	// These serve a guarded transfer.
@@ -95,7 +97,7 @@ type outcome struct {
 	retained    int // the part of DeadLettered that no target accepts yet
 	unfollowed  int // the part of DeadLettered that also takes a path with unknown effects
 	expiring    int // the part of added that can have a TTL of its own
-	unread      int // the part of DeadLettered whose route is that of a sample
+	unread      int // the part of DeadLettered that was not read
 	unacked     int // deliveries among the messages that have left it
 	transient   int // the part of added that no longer survives a restart
 }
@@ -141,14 +143,11 @@ func (f *Forecast) Report(add func(inventory.Effect)) {
 		if p.room != nil && p.room.Exceeded() {
 			p.Note("The loss is an estimate, because a stream removes whole segments.")
 		}
-		if p.exceedsCopy() {
-			p.Warn(p.uncopied, "The preview has not examined %s, which the limit can remove instead.")
-		}
 		p.assumeWorstOrder()
 		p.Lost[inventory.DeadLetters] = max(p.Lost[inventory.DeadLetters], p.Displaces(0, 0))
 		p.Lost[inventory.Unacked] = min(p.unacked, p.Lost[inventory.Ready])
 		p.Lost[inventory.Ready] -= p.Lost[inventory.Unacked]
-		p.Warn(p.unread, "The preview has not read %s, and assumes the route of earlier dead letters.")
+		p.Warn(p.unread, "The preview has not read %s, which may match no binding.")
 		if p.added > 0 {
 			p.Note("It receives %s.", inventory.Messages(p.added))
 			p.noteLifetime()
@@ -170,7 +169,7 @@ func (p *Queue) startTrial() {
 	sm := p.q.LockState()
 	p.trial = sm.NewTrial(p.f.now)
 	p.arrivals.firstSeq = sm.NextSeq()
-	if p.f.samples != nil && sm.Len() > maxSampledLength {
+	if p.f.copiesHeads && sm.Len() > maxSampledLength {
 		p.copyHead(sm, &cfg)
 	}
 	for p.uncopied == 0 && p.trial.Copy(sm) {
@@ -354,6 +353,7 @@ func (p *Queue) deadLetter(source queue.Source, size int, reason queue.Reason) (
 	certain = true
 	f.amplifies = f.amplifies || len(l.route.Targets) > 1
 	var cyclic []*Queue
+	refused := false
 	for _, q := range l.route.Targets {
 		target := f.Of(q)
 		p.feedsBounded = p.feedsBounded || target.Bounded() || q.IsLimitedStream()
@@ -372,9 +372,16 @@ func (p *Queue) deadLetter(source queue.Source, size int, reason queue.Reason) (
 			forwarded = true
 		case target.forwardsRefused():
 			certain = false
+			refused = true
+		default:
+			refused = true
 		}
 	}
-	if l.original == nil && forwarded {
+	switch {
+	case l.original != nil || !forwarded:
+	case refused || !certain: // it may reach only the target that does not take it
+		forwarded, certain = false, false
+	default:
 		p.unread++
 	}
 	if cyclic != nil && !f.Guarded() && len(f.returning) < maxReturning {

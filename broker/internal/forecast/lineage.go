@@ -85,6 +85,9 @@ func (p *Queue) letterOf(source queue.Source, size int, reason queue.Reason) (l 
 	l.source.Lineage = f.intern(lineage{parent: source.Lineage, via: p, reason: reason})
 	if f.samples != nil && f.letterBytes >= maxSampledBytes {
 		l.sample, found = f.samples[l.source.Lineage]
+		if len(l.route.Targets) > 0 {
+			l.route.Targets = p.reachable()
+		}
 		if found || l.source.Lineage == 0 {
 			return l, found
 		}

@@ -1,18 +1,32 @@
 package forecast
 
-import "github.com/firemq/firemq/broker/queue"
+import (
+	"slices"
+
+	"github.com/firemq/firemq/broker/queue"
+)
 
 // An operator closes a connection during an incident, and a health report previews that for each hung
-// consumer. The work of such a forecast must not grow with the disk reads or the backlogs. It examines
-// a sample instead, and reports the remaining messages as at risk where they can change the result.
+// consumer. Such a forecast therefore reads only a sample of the dead letters, and copies only the
+// head of a long queue, unless the rest matters.
 
 const (
-	// maxSampledBytes bounds Forecast.letterBytes. Further letters repeat the latest sample of their
-	// lineage, so each lineage needs at most one more read.
+	// maxSampledBytes bounds Forecast.letterBytes. Further letters have the attributes of the latest
+	// sample of their lineage, so each lineage needs at most one more read.
 	maxSampledBytes = 1 << 20
 	// maxSampledLength is the number of ready messages up to which a trial has all of them.
 	maxSampledLength = 4096
 )
+
+// reachable returns the targets of a letter that was not read: all queues that any dead letter of this
+// queue can reach.
+func (p *Queue) reachable() []Source {
+	if p.targets == nil {
+		all := NewRoutes(p.q.Topology(), Change{}).reachOf(routeOf(p.settings)).queues
+		p.targets = slices.DeleteFunc(append([]Source{}, all...), func(q Source) bool { return p.f.deleted[q] })
+	}
+	return p.targets
+}
 
 // copyHead copies one page of a long queue, and lowers the limits in cfg by the other messages. The
 // queue must be locked.
