@@ -13,6 +13,7 @@ import (
 	"github.com/firemq/firemq/broker/datadir"
 	"github.com/firemq/firemq/internal/cluster/replica"
 	"github.com/firemq/firemq/internal/dataformat"
+	"github.com/firemq/firemq/internal/private"
 	"github.com/firemq/firemq/journal"
 )
 
@@ -141,8 +142,8 @@ func (w *brokerRun) promote() error {
 	}
 	w.ledger.early = w.s.chance(2)
 	err := w.await(func() (err error) {
-		w.broker, recovery, err = w.dir.Open(broker.Options{
-			DeliverEarly: w.ledger.early, Codecs: simCodecs, OnFatal: func(error) { l.cancel() },
+		options := broker.Options{
+			Codecs: simCodecs, OnFatal: func(error) { l.cancel() },
 			OnStall: func(error) { l.cancel() }, // waiting for space would take real time
 			OnReplayed: func(_ bool, damage []journal.Damage) (err error) {
 				for _, d := range damage {
@@ -150,7 +151,9 @@ func (w *brokerRun) promote() error {
 				}
 				return err
 			},
-		})
+		}
+		private.Of(&options).SetDeliverEarly(w.ledger.early)
+		w.broker, recovery, err = w.dir.Open(options)
 		if err != nil {
 			return err
 		}

@@ -65,8 +65,11 @@ func TestKeptInputIsBounded(t *testing.T) {
 	c := throttledBy(user, vhost, user)
 	first, second := c.NewDrain(1000), c.NewDrain(1000)
 	closed := func(size int) DrainState { return DrainState{Bytes: size, Closed: true} }
-	if !first.Update(DrainState{Bytes: 400}) || second.Update(DrainState{Bytes: 200}) || !c.MayLogIn(0) {
-		t.Error("open connections must stop at half the bound, and slow no login")
+	if !first.Update(DrainState{Bytes: 240}) || first.Update(DrainState{Bytes: 250}) {
+		t.Error("an open connection must stop at half of the room")
+	}
+	if !second.Update(DrainState{Bytes: 120}) || second.Update(DrainState{Bytes: 125}) || !c.MayLogIn(0) {
+		t.Error("the next one must get half of the rest, and slow no login")
 	}
 	if !first.Update(closed(400)) || !second.Update(closed(200)) || c.MayLogIn(0) {
 		t.Error("closed connections above half the bound must continue, and stop logins")
