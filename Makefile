@@ -66,8 +66,9 @@ clean:
 describe = awk -f make/help.awk $(1) $(MAKEFILE_LIST)
 
 # $(call enter,PURPOSE) runs the target of that purpose that NAME selects, or lists the names.
+# Some systems have an unrelated NAME in the environment.
 run-named = target=$$($(call describe,entrance=$(1) resolve=1)) && $(MAKE) --no-print-directory $$target
-enter     = $(if $(NAME),$(call run-named,$(1)),$(call describe,entrance=$(1)))
+enter     = $(if $(and $(NAME),$(filter command,$(origin NAME))),$(call run-named,$(1)),$(call describe,entrance=$(1)))
 
 # The "+" marks a recursive make, which then gets -j and -n.
 ## More: Run the benchmark NAME=name, or list the names
