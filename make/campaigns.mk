@@ -47,11 +47,19 @@ cluster-simulate:
 	FIREMQ_SEEDS=$(SEEDS) go test ./internal/cluster -count=1 -timeout=0 -v -run='^TestSimulation' -mutations
 	go test ./server -count=1 -timeout=0 -run='^TestDemotionsLeakNothing$$' -demotions=1000
 
-## Campaign: Every protocol under every fault for DURATION (60m) from SEED, after an upgrade from PREVIOUS (needs root)
+## Campaign: Every protocol under every fault for DURATION (60m) from SEED, after an upgrade from PREVIOUS; or MODE=crowded (needs root)
+ifeq ($(MODE),)
 qualify: test-binary iproute2 strace .cache/bin/firemq-$(PREVIOUS)
 	export FIREMQ_BIN=$(TEST_BIN) FIREMQ_PREVIOUS_BIN=$(TEST_BIN)-$(PREVIOUS); \
 	go test -C test ./kafka -count=1 -run='^TestRollingUpgrade$$' && \
 	go test -C test ./qualify -count=1 -timeout=0 -v -run='^TestQualifyAsRoot$$' -duration=$(DURATION)
+else ifeq ($(MODE),crowded)
+qualify: test-binary iproute2
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./qualify -count=1 -timeout=0 -v -run='^TestCrowdedAsRoot$$' -crowded -duration=$(DURATION)
+else
+qualify:
+	$(error unknown MODE "$(MODE)": use MODE=crowded, or no MODE)
+endif
 
 ## Campaign: Check that the campaign qualify finds a loss without an fsync, the majority or a link's confirm (needs root)
 qualify-mutations: iproute2 strace

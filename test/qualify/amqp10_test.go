@@ -14,7 +14,11 @@ func onSession(f func(context.Context, *amqp10.Session) error) client {
 		if err != nil {
 			return err
 		}
-		conn, err := amqp10.NewConn(ctx, socket, &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain(user, user)})
+		options := &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain(user, user)}
+		if n.vhost != "" {
+			options.HostName = "vhost:" + n.vhost
+		}
+		conn, err := amqp10.NewConn(ctx, socket, options)
 		if err != nil {
 			return err
 		}

@@ -10,11 +10,15 @@ import (
 	amqp "github.com/rabbitmq/amqp091-go"
 )
 
-// openChannel connects over AMQP 0-9-1 until ctx ends.
-func openChannel(ctx context.Context, url string) (*amqp.Channel, error) {
-	conn, err := amqp.DialConfig(url, amqp.Config{
+// dialAMQP connects over AMQP 0-9-1 until ctx ends.
+func dialAMQP(ctx context.Context, url string) (*amqp.Connection, error) {
+	return amqp.DialConfig(url, amqp.Config{
 		Dial: func(_, address string) (net.Conn, error) { return dial(ctx, address) },
 	})
+}
+
+func openChannel(ctx context.Context, url string) (*amqp.Channel, error) {
+	conn, err := dialAMQP(ctx, url)
 	if err != nil {
 		return nil, err
 	}
@@ -31,10 +35,15 @@ func onChannel(f func(context.Context, *amqp.Channel) error) client {
 	}
 }
 
+const paddingHeader = "padding"
+
 func sendAMQP(ch *amqp.Channel, batch []message) error {
 	for _, m := range batch {
-		err := ch.Publish(loadExchange, m.source.routingKey(), false, false, amqp.Publishing{DeliveryMode: amqp.Persistent, Body: m.body()})
-		if err != nil {
+		p := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: m.body()}
+		if m.source.padding != "" {
+			p.Headers = amqp.Table{paddingHeader: m.source.padding}
+		}
+		if err := ch.Publish(loadExchange, m.source.routingKey(), false, false, p); err != nil {
 			return err
 		}
 	}
@@ -42,24 +51,26 @@ func sendAMQP(ch *amqp.Channel, batch []message) error {
 }
 
 func publishAMQP(s *source) client {
-	return onChannel(func(ctx context.Context, ch *amqp.Channel) error {
-		if err := ch.Confirm(false); err != nil {
+	return onChannel(func(ctx context.Context, ch *amqp.Channel) error { return publishOn(ctx, ch, s) })
+}
+
+func publishOn(ctx context.Context, ch *amqp.Channel, s *source) error {
+	if err := ch.Confirm(false); err != nil {
+		return err
+	}
+	confirms := ch.NotifyPublish(make(chan amqp.Confirmation, batchSize)) // in the order of the publishes
+	for batch := range s.batches(ctx) {
+		if err := sendAMQP(ch, batch); err != nil {
 			return err
 		}
-		confirms := ch.NotifyPublish(make(chan amqp.Confirmation, batchSize)) // in the order of the publishes
-		for batch := range s.batches(ctx) {
-			if err := sendAMQP(ch, batch); err != nil {
-				return err
+		for _, m := range batch {
+			if !(<-confirms).Ack {
+				return errors.New("the broker sent a nack or disconnected")
 			}
-			for _, m := range batch {
-				if !(<-confirms).Ack {
-					return errors.New("the broker sent a nack or disconnected")
-				}
-				confirm(m)
-			}
+			confirm(m)
 		}
-		return nil
-	})
+	}
+	return nil
 }
 
 func transactAMQP(s *source) client {
@@ -108,7 +119,20 @@ func readStreamAMQP(stream string, s *sink) client {
 }
 
 func consume(ch *amqp.Channel, queue string, args amqp.Table, record func(amqp.Delivery)) error {
-	if err := ch.Qos(200, 0, false); err != nil {
+	return consumeWith(ch, queue, 200, args, func(d amqp.Delivery) error {
+		record(d)
+		d.Ack(false) // a failure also closes deliveries
+		return nil
+	})
+}
+
+// onDeliveries leaves it to handle to settle each delivery.
+func onDeliveries(queue string, handle func(amqp.Delivery) error) client {
+	return onChannel(func(_ context.Context, ch *amqp.Channel) error { return consumeWith(ch, queue, 20, nil, handle) })
+}
+
+func consumeWith(ch *amqp.Channel, queue string, prefetch int, args amqp.Table, handle func(amqp.Delivery) error) error {
+	if err := ch.Qos(prefetch, 0, false); err != nil {
 		return err
 	}
 	deliveries, err := ch.Consume(queue, "", false, false, false, false, args)
@@ -116,8 +140,9 @@ func consume(ch *amqp.Channel, queue string, args amqp.Table, record func(amqp.D
 		return err
 	}
 	for d := range deliveries {
-		record(d)
-		d.Ack(false) // a failure also closes deliveries
+		if err := handle(d); err != nil {
+			return err
+		}
 	}
 	return errDisconnected
 }

@@ -34,6 +34,7 @@ type source struct {
 	ledger        *ledger
 	name          string
 	transactional bool
+	padding       string // a header of its messages over AMQP 0-9-1
 
 	// Guarded by ledger.mu.
 	fates       []fate // by number
@@ -92,6 +93,7 @@ type sink struct {
 	next     int64                 // for a stream, the offset after the last that was received
 	count    int
 	early    bool // its queue may deliver a message that a crash then undoes
+	excused  int  // messages whose removal the broker has reported
 }
 
 type receipts struct {
@@ -146,6 +148,13 @@ func (s *sink) allowEarly() {
 	s.ledger.mu.Lock()
 	defer s.ledger.mu.Unlock()
 	s.early = true
+}
+
+// excuse allows the loss of more messages, of any numbers.
+func (s *sink) excuse(messages int) {
+	s.ledger.mu.Lock()
+	defer s.ledger.mu.Unlock()
+	s.excused += messages
 }
 
 // violate records a broken promise that the caller has found.
@@ -354,7 +363,7 @@ func (s *sink) missing(before mark) error {
 				lacking = append(lacking, number)
 			}
 		}
-		if len(lacking) == 0 {
+		if len(lacking) <= s.excused {
 			continue
 		}
 		kind, reason := "loss", "confirmed"

@@ -14,6 +14,7 @@ import (
 type mqttSession struct {
 	id         string
 	persistent bool
+	pinger     paho.Pinger         // optional
 	receive    func(*paho.Publish) // optional
 }
 
@@ -35,6 +36,7 @@ func (s mqttSession) use(f func(ctx context.Context, c *paho.Client, resumed boo
 		}()
 		c := paho.NewClient(paho.ClientConfig{
 			Conn:               socket,
+			PingHandler:        s.pinger,
 			OnClientError:      cancel,
 			OnServerDisconnect: func(*paho.Disconnect) { cancel(errDisconnected) },
 		})
@@ -51,6 +53,9 @@ func (s mqttSession) use(f func(ctx context.Context, c *paho.Client, resumed boo
 		connect := &paho.Connect{
 			ClientID: s.id, CleanStart: !s.persistent, KeepAlive: 600,
 			UsernameFlag: true, Username: user, PasswordFlag: true, Password: []byte(user),
+		}
+		if n.vhost != "" {
+			connect.Username = n.vhost + ":" + user
 		}
 		if s.persistent {
 			connect.Properties = &paho.ConnectProperties{SessionExpiryInterval: new(uint32(3600))}

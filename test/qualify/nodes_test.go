@@ -19,7 +19,7 @@ import (
 
 const (
 	peerPort = 25672
-	diskMiB  = 2000 // a state trails the log only while 1 GiB is free
+	roomyMiB = 2000 // a state trails the log only while 1 GiB is free
 	domain   = ".mq.test"
 	user     = "app" // and its password
 )
@@ -31,10 +31,19 @@ type node struct {
 	disk    *brokertest.Disk
 	up      bool   // the campaign expects the process to run
 	earlier string // the output of the processes before the latest
+	vhost   string // of its clients; empty for the default; see inVHost
+}
+
+// inVHost returns a copy of the node for clients of another vhost. The campaign does not control it.
+func (n *node) inVHost(name string) *node {
+	if name == "/" {
+		return n
+	}
+	return &node{Broker: n.Broker, c: n.c, vhost: name}
 }
 
 // createHosts prepares three members, a spare host for membership changes, and the standalone brokers.
-func (c *campaign) createHosts(binary string) {
+func (c *campaign) createHosts(binary string, diskMiB int) {
 	names := []string{"a", "b", "c", "d", "downstream", "restored", "small"}
 	var nodes []*node
 	addresses := map[string]string{}
@@ -102,7 +111,7 @@ func (n *node) peerAddress() string { return fmt.Sprint(n.Name, domain, ":", pee
 
 // url returns the URL of a listener, with the login.
 func (n *node) url(scheme, flag string) string {
-	return scheme + "://" + user + ":" + user + "@" + n.Addr(flag)
+	return strings.TrimSuffix(scheme+"://"+user+":"+user+"@"+n.Addr(flag)+"/"+n.vhost, "/")
 }
 
 func (n *node) api() brokertest.API {
@@ -125,7 +134,7 @@ func (n *node) start() {
 	if n.Options.Binary == brokertest.Binary(n.c) { // the data can be that of the previous release
 		flags = append(flags, "--trash-keep=24h")
 	}
-	n.Options.Flags = flags
+	n.Options.Flags = append(flags, n.c.flags...)
 	log := n.log()
 	n.Start(n.c)
 	n.earlier = log
@@ -195,8 +204,13 @@ func (n *node) status() (view status.Cluster, err error) {
 }
 
 // healthy waits until all members vote, have intact data and follow one leader, which it returns.
+// A standalone member is its own leader.
 func (c *campaign) healthy() (leader *node) {
 	c.Helper()
+	if n := c.members[0]; !n.clustered() {
+		n.call("GET", "/api/overview", nil)
+		return n
+	}
 	c.await("the cluster is healthy", func() error {
 		leader = nil
 		var first status.Cluster

@@ -38,15 +38,17 @@ func TestMain(m *testing.M) {
 // campaign is the state of one run. It belongs to the test's goroutine.
 type campaign struct {
 	*testing.T
-	seed  uint64
-	rng   *rand.Rand
-	began time.Time
+	command string // replays it, with the seed
+	seed    uint64
+	rng     *rand.Rand
+	began   time.Time
 
 	hosts      []*node // every host that can be a member of the cluster; immutable
 	members    []*node
-	downstream *node // a standalone broker that the links lead to
-	restored   *node // runs a restored backup
-	small      *node // has a stream that is larger than its disk
+	downstream *node    // a standalone broker that the links lead to
+	restored   *node    // runs a restored backup
+	small      *node    // has a stream that is larger than its disk
+	flags      []string // of every broker, besides those of node.start
 	secret     string
 	dns        *brokertest.DNS
 	bucket     *buckettest.Server
@@ -54,22 +56,30 @@ type campaign struct {
 	timeline   []string
 }
 
-// TestQualifyAsRoot starts with an upgrade if FIREMQ_PREVIOUS_BIN names the binary of a release.
-func TestQualifyAsRoot(t *testing.T) {
-	selected := must.Get(selectFaults(*only))(t)
+func newCampaign(t *testing.T, command string) *campaign {
+	seed := seeded.Seed(t)
+	return &campaign{T: t, command: command, seed: seed, rng: rand.New(rand.NewPCG(seed, 0)), began: time.Now()}
+}
+
+// isolate is brokertest.Isolate. A skipped test reports "ok", which must not qualify a release.
+func isolate(t *testing.T) bool {
 	t.Cleanup(func() {
-		// A skipped test reports "ok", which must not qualify a release.
 		if t.Skipped() && *duration > 0 {
 			t.Error("the campaign did not run: it needs root, network namespaces and loop devices")
 		}
 	})
-	if !brokertest.Isolate(t) {
+	return brokertest.Isolate(t)
+}
+
+// TestQualifyAsRoot starts with an upgrade if FIREMQ_PREVIOUS_BIN names the binary of a release.
+func TestQualifyAsRoot(t *testing.T) {
+	selected := must.Get(selectFaults(*only))(t)
+	if !isolate(t) {
 		return
 	}
-	seed := seeded.Seed(t)
-	c := &campaign{T: t, seed: seed, rng: rand.New(rand.NewPCG(seed, 0)), began: time.Now()}
+	c := newCampaign(t, "make campaign NAME=qualify")
 	previous := os.Getenv("FIREMQ_PREVIOUS_BIN")
-	c.createHosts(brokertest.Binary(t))
+	c.createHosts(brokertest.Binary(t), roomyMiB)
 	c.startBucket()
 	defer c.report()
 	c.startBrokers()
@@ -196,5 +206,5 @@ func (c *campaign) report() {
 	must.Succeed(c, os.WriteFile(filepath.Join(dir, "clients"), clients.Bytes(), 0o644))
 	must.Succeed(c, os.WriteFile(filepath.Join(dir, "timeline"), []byte(strings.Join(c.timeline, "\n")), 0o644))
 	c.Logf("timeline:\n%s", strings.Join(c.timeline[max(len(c.timeline)-100, 0):], "\n"))
-	c.Logf("failed with seed %d; the logs are in %s; replay with: make campaign NAME=qualify SEED=%[1]d", c.seed, dir)
+	c.Logf("failed with seed %d; the logs are in %s; replay with: %s SEED=%[1]d", c.seed, dir, c.command)
 }

@@ -46,14 +46,19 @@ type workload struct {
 	prices, retained                 *source // overwrite values
 }
 
-// startWorkload starts what every release that it upgrades from supports.
-func (c *campaign) startWorkload(cycle int) *workload {
+func (c *campaign) newWorkload(cycle int) *workload {
 	w := &workload{ledger: newLedger(cycle), clientErrors: &clientErrors{latest: map[string]string{}}, c: c}
 	w.publishers = w.newClients()
 	w.consumers = w.newClients()
-	c.load = w
 	c.Cleanup(w.publishers.cancel)
 	c.Cleanup(w.consumers.cancel)
+	return w
+}
+
+// startWorkload starts what every release that it upgrades from supports.
+func (c *campaign) startWorkload(cycle int) *workload {
+	w := c.newWorkload(cycle)
+	c.load = w
 
 	publishers := map[*source]client{}
 	route := func(name string, transactional bool, publish func(*source) client) {

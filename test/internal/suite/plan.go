@@ -78,6 +78,7 @@ var rules = []rule{
 	{"make cluster-simulate", "internal/cluster", "SimulationDetectsMutations"},
 	{"make kafka-flink", "test/kafka", "Flink"},
 	{"make kafka-mirror", "test/kafka", "MirrorMaker"},
+	{"make qualify", "test/qualify", "CrowdedAsRoot"},
 	{"make qualify-mutations", "test/qualify", "CampaignDetectsMutations"},
 	{"make test-swift", "test/conformance", "InteropSwift*"},
 

@@ -1,0 +1,174 @@
+//go:build linux
+
+package qualify
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+
+	"github.com/eclipse/paho.golang/paho"
+	amqp "github.com/rabbitmq/amqp091-go"
+
+	"github.com/firemq/firemq/internal/must"
+)
+
+// step is something that happens in a round. The brokers run before and after it.
+type step struct {
+	name  string
+	count int // in each round
+	run   func(*round)
+}
+
+var steps = []step{
+	{"the operator removes messages", 4, (*round).removeMessages},
+	{"the operator undoes a removal", 3, (*round).undo},
+	{"the operator changes a limit", 1, (*round).changeLimit},
+	{"the operator closes the connections", 1, (*round).closeConnections},
+	{"a user with few permissions", 1, (*round).trespass},
+	{"a client closes as soon as it has sent", 2, (*round).publishAndClose},
+	{"the consumers of a vhost stop", 1, (*round).stopConsumers},
+	{"another program fills the disks", 1, func(r *round) { r.fillDisks(0) }},
+	{"another program takes most of the disks", 3, func(r *round) { r.fillDisks(150 + r.rng.Int64N(250)) }},
+	{"a fault", 4, (*round).injectFault},
+}
+
+func (r *round) shuffledSteps() (list []step) {
+	for _, s := range steps {
+		for range s.count {
+			list = append(list, s)
+		}
+	}
+	r.rng.Shuffle(len(list), func(i, j int) { list[i], list[j] = list[j], list[i] })
+	return list
+}
+
+var (
+	crashes = []fault{
+		{name: "kill", inject: kill},
+		{name: "power loss", inject: losePower},
+		{name: "power loss on all nodes", inject: onAll(losePower)},
+	}
+	// These expect a stop with the status 0, which needs space for the catalog.
+	faultsWithAStop = []fault{
+		{name: "terminate", inject: terminate},
+		{name: "failed writes on all nodes", inject: failAllWrites},
+	}
+)
+
+func (r *round) injectFault() {
+	faults := crashes
+	if !r.disksFull {
+		faults = slices.Concat(crashes, faultsWithAStop)
+	}
+	heal := pick(r.campaign, faults...).start(r.campaign, r.healthy())
+	r.hold(longestFault)
+	heal()
+	r.restarts += 3 // a failed write takes that many
+}
+
+// fillDisks lasts until a step needs space.
+func (r *round) fillDisks(freeMiB int64) {
+	r.releaseDisks()
+	r.note("  %d MiB are free", freeMiB)
+	r.scarce.Store(true)
+	r.fills++
+	r.disksFull = freeMiB == 0
+	var releases []func()
+	for _, n := range r.members {
+		releases = append(releases, n.disk.Fill(r, freeMiB<<20))
+	}
+	r.freeDisks = sequence(releases...)
+	if r.disksFull {
+		r.await("the disk alarm is raised", func() error {
+			if status, _ := r.healthy().api().Request("GET", "/api/health/checks/alarms", nil); status != 503 {
+				return fmt.Errorf("the health check has the status %d", status)
+			}
+			return nil
+		})
+	}
+	r.hold(longestFault)
+}
+
+func (r *round) releaseDisks() {
+	if r.freeDisks != nil {
+		r.note("  the disks are freed")
+		r.freeDisks()
+		r.freeDisks, r.disksFull = nil, false
+		r.healthy().call("GET", "/api/health/checks/alarms", nil)
+		r.checkIsolation()
+		r.scarce.Store(false)
+	}
+}
+
+func (r *round) changeLimit() {
+	pick(r.campaign, r.noisy...).setLimit("max-bytes", pick(r.campaign, 1, 2, 4, 8)<<20)
+}
+
+func (r *round) closeConnections() {
+	r.healthy().call("DELETE", "/api/connections/username/"+user, nil)
+}
+
+// stopConsumers lets the vhost fill, so that its consumers start in a full one.
+func (r *round) stopConsumers() {
+	r.releaseDisks()
+	t := pick(r.campaign, r.noisy...)
+	t.consumers.stop(r)
+	filler := t.newLaneWithoutConsumer(false)
+	filler.source.padding = fmt.Sprintf("%*s", maxPadding, "x")
+	t.declare(filler.entry, nil)
+	t.startLane(filler, publishAMQP)
+	r.await("the vhost is full", func() error {
+		var usage struct{ Limits []struct{ Name, Reached any } }
+		err := r.healthy().api().TryGet(t.path("usage", ""), &usage)
+		for _, l := range usage.Limits {
+			if l.Name == "max-bytes" && l.Reached == true {
+				return nil
+			}
+		}
+		return errors.Join(err, fmt.Errorf("its limits are %v", usage.Limits))
+	})
+	t.resumeConsumers()
+	t.consumers.run(filler.name, t.nodes, consumeAMQP(filler.entry, filler.sink))
+}
+
+// publishAndClose sends more than the vhost's rate allows, without confirms. No fault follows until all
+// messages have arrived, so the clean close promises as much as a confirm.
+func (r *round) publishAndClose() {
+	if !r.has("clients that close") {
+		return
+	}
+	r.releaseDisks()
+	l := r.metered.newLane()
+	l.bind(loadExchange, l.entry, l.source.routingKey())
+	var messages []message
+	for range 100 {
+		messages = append(messages, l.source.batch()...)
+	}
+	overMQTT := mqttSession{id: l.name, pinger: noPings{}}.use(func(ctx context.Context, c *paho.Client, _ bool) error {
+		for _, m := range messages {
+			if _, err := c.Publish(ctx, &paho.Publish{Topic: "load/" + l.name, Payload: m.body()}); err != nil {
+				return err
+			}
+		}
+		return c.Disconnect(&paho.Disconnect{})
+	})
+	overAMQP := onChannel(func(_ context.Context, ch *amqp.Channel) error { return sendAMQP(ch, messages) })
+	ctx, cancel := context.WithTimeout(r.Context(), *patience)
+	err := pick(r.campaign, overMQTT, overAMQP)(ctx, pick(r.campaign, l.nodes...))
+	cancel()
+	must.Succeed(r, err)
+	confirm(messages...)
+	r.load.readAll(nil, nil, nil, l.sink)
+}
+
+// noPings replaces a pinger whose first ping is due at once. A client that closes with an unread
+// response resets its connection itself.
+type noPings struct{ paho.Pinger }
+
+func (noPings) Run(context.Context, net.Conn, uint16) error { return nil }
+func (noPings) PacketSent()                                 {}
+func (noPings) PacketReceived()                             {}
+func (noPings) PingResp()                                   {}
