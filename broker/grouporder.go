@@ -14,8 +14,7 @@ import (
 // admitWithoutKey counts a message, and applies require-group-key with the exemptions of admitToGroup.
 // q.mu must be held.
 func (q *Queue) admitWithoutKey(p *publish) verdict {
-	q.keyless.Messages++
-	q.keyless.LastAt = p.msg.Taken
+	q.faults.CountKeyless(p.msg.Taken)
 	held := p.msg.Delay < 0
 	if p.dead || held || !private.Of(&q.settings.Load().Settings).RequireGroupKey() {
 		return taken

@@ -214,9 +214,9 @@ func (q *Queue) stray(ch *Channel) {
 		q.strays = make(map[*Channel]struct{})
 	}
 	q.strays[ch] = struct{}{}
-	if len(q.strays) >= 64 && len(q.strays) >= q.strayLimit {
+	if len(q.strays) >= 64 && len(q.strays) >= int(q.strayLimit) {
 		held([]*Queue{q}, func(int, *slot) {})
-		q.strayLimit = 2 * len(q.strays)
+		q.strayLimit = int32(2 * len(q.strays))
 	}
 }
 

@@ -139,7 +139,7 @@ func deadLettersTo(queue string, args arguments) arguments {
 	return args
 }
 
-// stages put a new first queue before a lane, whose messages all go on to the queue to.
+// stages extend a lane at its start. Each declares l.entry, which forwards every message to the given queue.
 var stages = []struct {
 	feature string
 	declare func(l *lane, to string)

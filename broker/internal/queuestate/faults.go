@@ -1,6 +1,9 @@
 package queuestate
 
-import "github.com/firemq/firemq/broker/queue"
+import (
+	"github.com/firemq/firemq/broker/internal/stats"
+	"github.com/firemq/firemq/broker/queue"
+)
 
 // Faults describes a queue's storage and dead-lettering errors.
 type Faults struct {
@@ -22,7 +25,7 @@ const dropLogMillis = 60_000
 
 // FaultTracker records a queue's faults. The zero value has none.
 type FaultTracker struct {
-	state *faultState // nil before the first fault or requeue
+	state *faultState // nil before the first fault, requeue or message without a group key
 }
 
 type faultState struct {
@@ -30,6 +33,7 @@ type faultState struct {
 	readBackoff  bool  // deliveries are paused until the read is retried
 	dropLoggedAt int64 // monotonic ms
 	requeued     Requeued
+	keyless      stats.Keyless
 }
 
 func (t *FaultTracker) ensure() *faultState {
@@ -110,4 +114,19 @@ func (t *FaultTracker) Dropped() int {
 		return 0
 	}
 	return t.state.Dropped
+}
+
+// CountKeyless counts a message that has arrived without a group key at now, in Unix ms.
+func (t *FaultTracker) CountKeyless(now int64) {
+	k := &t.ensure().keyless
+	k.Messages++
+	k.LastAt = now
+}
+
+// Keyless returns what CountKeyless has counted.
+func (t *FaultTracker) Keyless() stats.Keyless {
+	if t.state == nil {
+		return stats.Keyless{}
+	}
+	return t.state.keyless
 }
