@@ -61,7 +61,7 @@ func (d *Disk) Fill(t testing.TB, free int64) (release func()) {
 	if !errors.Is(err, syscall.ENOSPC) { // another process has written meanwhile
 		must.Succeed(t, err)
 	}
-	must.Succeed(t, filler.Sync()) // or CutPower could remove it
+	must.Succeed(t, filler.Sync())                                     // or CutPower could remove it
 	return func() { Shell(t, "rm $1; sync $2", filler.Name(), d.Dir) } // or CutPower could bring it back
 }
 
