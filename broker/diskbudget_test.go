@@ -129,10 +129,11 @@ func (m *budgetModel) rest(free int64) (stats journal.Stats) {
 	if kept := m.b.Trash().Stats().Messages; free != 0 && kept > 0 {
 		m.test.Fatalf("the trash keeps %d messages on a full disk", kept)
 	}
-	targets, live := m.truth()
+	var targets, live int64
 	limit := m.written.Load() + 4*m.disk.Used()
 	defer func() { m.test.Logf("%d live bytes, reported as %d; %d on disk", live, stats.LiveSize, m.disk.Used()) }()
 	must.Eventually(m.test, "the broker to rest within its disk budget", func() bool {
+		m.save() // as the server does, because the records of evictions keep their segments until then
 		before := m.written.Load()
 		for range quietTicks {
 			if free != 0 {
@@ -144,6 +145,7 @@ func (m *budgetModel) rest(free int64) (stats journal.Stats) {
 				m.test.Fatal("the idle broker keeps rewriting its journal")
 			}
 		}
+		targets, live = m.truth() // the trash's own goroutine may have evicted more
 		stats, _ = m.b.JournalStats()
 		if m.written.Load() != before || stats.Live != targets {
 			return false
