@@ -30,7 +30,6 @@ func queuesOfSources(sources []forecast.Source) []*Queue {
 }
 
 func (q *Queue) isBounded(s *effective) bool { return forecast.Bounded(forecastSource{q}, s) }
-func (q *Queue) deadLettersExcess() bool     { return forecast.DeadLettersExcess(forecastSource{q}) }
 
 func (q forecastSource) Object() Object        { return q.object() }
 func (q forecastSource) Durable() bool         { return q.durable }

@@ -1,12 +1,15 @@
 package quota
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
@@ -174,38 +177,51 @@ func TestSlowedLoginsAreExplained(t *testing.T) {
 	}
 }
 
-// closeWithoutReadAhead closes a client whose input exceeds the broker's socket buffer, while another
-// client has used up the memory for reading ahead. It returns when the broker has ended both.
-func (r rig) closeWithoutReadAhead(keepAlive byte) (sent int) {
-	const first, second, size, perSecond = 2000, 100, 10_000, 10
+// closeWithoutReadAhead closes a client after send, while other clients have used up the memory for
+// reading ahead. It returns the number of their messages, when the broker has ended all connections.
+func (r rig) closeWithoutReadAhead(keepAlive byte, send func(net.Conn)) (others int) {
+	const floods = 6 // each takes half of the memory that remains
+	const messages, size, perSecond = 1000, 10_000, 10
 	r.declare("q", nil)
 	r.setLimit(quota.MaxRate, perSecond)
 	awaitSeconds := func(n int64) {
 		goal := r.usage().Messages + n*perSecond
 		must.Eventually(r.t, "more messages", func() bool { return r.usage().Messages > goal })
 	}
-	open := r.connectMQTTWith("open", 1)
-	go io.Copy(io.Discard, open)
-	go open.Write(lastPackets(0, first, size))
+	for i := range floods {
+		open := r.connectMQTTWith(fmt.Sprint("open", i), 1)
+		go io.Copy(io.Discard, open)
+		go open.Write(lastPackets(0, messages, size))
+	}
 	awaitSeconds(2)
 	closed := r.connectMQTTWith("closed", keepAlive)
 	must.Get(io.ReadFull(closed, make([]byte, 4)))(r.t)
-	r.write(closed, lastPackets(0, second, size))
+	send(closed)
 	closed.Close()
 	awaitSeconds(4)
 	r.setLimit(quota.MaxRate, -1)
 	r.awaitDrained()
-	return first + second
+	return floods * messages
 }
 
 func TestHeartbeatIsPostponedAfterAnIncompleteReadAhead(t *testing.T) {
 	r := start(t, 1, "--memory-limit", "128MiB")
-	r.expectLength("q", r.closeWithoutReadAhead(120))
+	const messages = 100
+	others := r.closeWithoutReadAhead(120, func(c net.Conn) { r.write(c, lastPackets(0, messages, 10_000)) })
+	r.expectLength("q", others+messages)
 }
 
 func TestResetDuringAWaitIsLogged(t *testing.T) {
 	r := start(t, 1, "--memory-limit", "128MiB")
-	r.closeWithoutReadAhead(1)
+	// The kernel sizes the broker's socket buffer, so only a blocked write shows that input exceeds it.
+	packets := lastPackets(0, 6000, 10_000)
+	r.closeWithoutReadAhead(1, func(c net.Conn) {
+		must.Succeed(t, c.SetWriteDeadline(time.Now().Add(time.Second/2)))
+		_, err := c.Write(packets)
+		if !errors.Is(err, os.ErrDeadlineExceeded) {
+			t.Fatalf("the write ended with %v", err)
+		}
+	})
 	r.Stop(t)
 	if log := r.Output(); !regexp.MustCompile(`WARN.*its last messages are probably lost.*connection_name=closed .* vhost=/ `).MatchString(log) {
 		t.Errorf("the log does not report the loss:\n%s", log)

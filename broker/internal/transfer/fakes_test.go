@@ -2,7 +2,6 @@ package transfer
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -105,7 +104,9 @@ func (q *fakeQueue) add() (dropped int) {
 		return 0
 	}
 	var effects queue.Effects
-	q.state.Publish(newMessage(), false, 1, &effects)
+	m := newMessage()
+	defer m.Release() // no test reads it from the state machine
+	q.state.Publish(m, false, 1, &effects)
 	for range effects.Dead {
 		if q.deadTo != nil {
 			q.deadTo.add()
@@ -190,7 +191,14 @@ func (b *fakeBroker) Route(*browse.Origin, dedup.Trial) ([]Queue, dedup.Claims, 
 }
 
 func (b *fakeBroker) Take(run []Item, put func([]Item) []Refusal) {
-	present := slices.DeleteFunc(slices.Clone(run), func(it Item) bool { return it.Seq == b.consumed })
+	var present []Item
+	for _, it := range run {
+		if it.Seq == b.consumed {
+			it.Copy.Release()
+		} else {
+			present = append(present, it)
+		}
+	}
 	var accepted []queue.Place
 	for i, r := range put(present) {
 		if r.Err == nil {
