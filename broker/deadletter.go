@@ -78,6 +78,22 @@ func (g *burial) explodes() bool {
 
 func (g *burial) done() bool { return len(g.now)+len(g.next)+len(g.later) == 0 }
 
+// add takes the messages that have died by a step. The copy of a refused dead letter goes first under a
+// limit on bytes. No queue counts it and checkLimits cannot retain it, so the next check must see its result.
+func (g *burial) add(dead []deadItem) {
+	g.growth += len(dead)
+	urgent := 0
+	for i := range dead {
+		q := dead[i].q
+		if q.Meter() != nil && q.settings.Load().Config.Overflow == queue.RejectPublishDLX {
+			g.now = slices.Insert(g.now, urgent, dead[i])
+			urgent++
+		} else {
+			g.next = append(g.next, dead[i])
+		}
+	}
+}
+
 // first returns the first one of those that are left.
 func (g *burial) first() *deadItem {
 	switch {
@@ -141,8 +157,7 @@ func (t *turn) burySome(g *burial, limit int) {
 			limit--
 			bytes += int64(taken.size)
 		}
-		g.growth += len(t.dead)
-		g.next = append(g.next, t.dead...)
+		g.add(t.dead)
 		clear(t.dead)
 		t.dead = t.dead[:0]
 	}

@@ -96,6 +96,36 @@ func TestRetryLoopStaysWithinTheReserve(t *testing.T) {
 	}
 }
 
+// A full queue passes on copies that no queue counts. One nack causes them all at once.
+func TestRefusedDeadLettersStayWithinTheReserve(t *testing.T) {
+	const messages, size, targets = 15, 100_000, 8
+	r := start(t, 1)
+	r.setLimit(quota.MaxBytes, limit)
+	r.declare("work", deadLettersTo("full"))
+	r.declare("full", amqp.Table{"x-max-length": 0, "x-overflow": "reject-publish-dlx", "x-dead-letter-exchange": "amq.fanout"})
+	_, ch := r.dial("")
+	for i := range targets {
+		r.declare(fmt.Sprint(i), nil)
+		r.bind(ch, "amq.fanout", fmt.Sprint(i))
+	}
+	publish := confirmed(ch, "", "work", nil)
+	for range messages {
+		must.Succeed(t, publish(make([]byte, size)))
+	}
+	for range messages {
+		_, found, err := ch.Get("work", false)
+		if !found {
+			t.Fatal("a message is missing:", err)
+		}
+	}
+	must.Succeed(t, ch.Nack(messages, true, false))
+	r.awaitFinding("dead-letters-retained", "max-bytes")
+	r.expectWithinReserve()
+
+	r.setLimit(quota.MaxBytes, -1)
+	must.Eventually(t, "every copy", func() bool { return r.usage().Messages == messages*targets })
+}
+
 // The x-death headers of these small messages use the reserve up.
 func TestRetriesOfAFullVHostFinish(t *testing.T) {
 	const messages = 10_000
