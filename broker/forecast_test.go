@@ -10,7 +10,6 @@ import (
 
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/moves"
-	"github.com/firemq/firemq/internal/must"
 )
 
 // Each action pushes the five oldest of 15 messages out of the queue "a". All bodies have two bytes.
@@ -125,25 +124,15 @@ var overflowingActions = map[string]func(*overflowCase) int{
 	},
 }
 
-// importAll returns the error of each message that the guard refuses.
+// importAll imports one message at a time, and returns the error of each that the guard refuses.
 func (c *overflowCase) importAll(bodies []string) (refusals []string) {
-	importer := connect(c.t, c.b)
-	importer.info.Properties = table.Table{word(moves.GuardProperty, moves.GuardOn)}
-	importer.importGuard = newImportGuard(importer.Conn)
-	importer.ok(importer.ch.Confirms())
-	for i, body := range bodies {
+	importer := newImporter(c.t, c.b)
+	for _, body := range bodies {
 		importer.publishKey("a", body, true)
-		importer.end()
-		must.Eventually(c.t, "the response", func() bool {
-			importer.peer.mu.Lock()
-			defer importer.peer.mu.Unlock()
-			return len(importer.sink.events) > i
-		})
+		refusals = importer.awaitRefusals()
 		c.lostMessages(c.names)
 	}
-	importer.peer.mu.Lock()
-	defer importer.peer.mu.Unlock()
-	return slices.DeleteFunc(slices.Clone(importer.sink.events), func(event string) bool { return !strings.HasPrefix(event, "nack") })
+	return refusals
 }
 
 func TestEveryActionPredictsTheSameLoss(t *testing.T) {
@@ -151,30 +140,30 @@ func TestEveryActionPredictsTheSameLoss(t *testing.T) {
 	for _, c := range []struct {
 		name, queues string
 		lost         int // predicted, and in the trash afterwards
-		refused      int // by an import, which stops at the first full target
+		refused      int // by an import; one message can cause several losses
 	}{
 		{"no exchange", "a length=10", 5, 5},
 		{"no target", "a length=10 to=missing", 5, 5},
 		{"target with room", "a length=10 to=b; b", 0, 0},
-		{"full relay", "a length=10 to=b; b " + full + " to=c; c", 0, 5},
-		{"chain", "a length=10 to=b; b length=10 has=9 to=c; c length=2", 2, 4},
-		{"chain of byte limits", "a bytes=20 to=b; b bytes=21 has=9 to=c; c bytes=5", 2, 4},
-		{"quorum queues", "a length=10 type=quorum to=b; b type=quorum " + full + " to=c; c length=2", 3, 5},
+		{"full relay", "a length=10 to=b; b " + full + " to=c; c", 0, 0},
+		{"chain", "a length=10 to=b; b length=10 has=9 to=c; c length=2", 2, 2},
+		{"chain of byte limits", "a bytes=20 to=b; b bytes=21 has=9 to=c; c bytes=5", 2, 2},
+		{"quorum queues", "a length=10 type=quorum to=b; b type=quorum " + full + " to=c; c length=2", 3, 3},
 		{"priority queue", "a length=10 priority=3 to=b; b length=2", 3, 3},
 		{"two full targets", "a length=10 to=b,c; b " + full + "; c length=2", 8, 5},
 		{"reject-publish", "a length=10 to=b; b length=2 overflow=reject-publish", 3, 3},
 		{"reject-publish by bytes", "a length=10 to=b; b bytes=5 overflow=reject-publish to=c; c", 3, 3},
-		{"reject-publish beside a target", "a length=10 to=b,c; b length=2 overflow=reject-publish; c", 0, 3},
+		{"reject-publish beside a target", "a length=10 to=b,c; b length=2 overflow=reject-publish; c", 0, 0},
 		{"reject-publish-dlx", "a length=10 to=b; b length=2 overflow=reject-publish-dlx to=c; c", 3, 3},
 		{"reject-publish-dlx into a limit", "a length=10 to=b; b bytes=5 overflow=reject-publish-dlx to=c; c length=1", 5, 3},
-		{"merging paths", "a length=10 to=b,c; b " + full + " to=d; c " + full + " to=d; d", 0, 5},
-		{"merging into a limit", "a length=10 to=b,c; b " + full + " to=d; c " + full + " to=d; d length=6", 4, 5},
-		{"merging into a byte limit", "a length=10 to=b,c; b " + full + " to=c; c bytes=12", 4, 5},
-		{"merging into reject-publish", "a length=10 to=b,c; b " + full + " to=d; c " + full + " to=d; d length=6 overflow=reject-publish", 4, 5},
+		{"merging paths", "a length=10 to=b,c; b " + full + " to=d; c " + full + " to=d; d", 0, 0},
+		{"merging into a limit", "a length=10 to=b,c; b " + full + " to=d; c " + full + " to=d; d length=6", 4, 2},
+		{"merging into a byte limit", "a length=10 to=b,c; b " + full + " to=c; c bytes=12", 4, 2},
+		{"merging into reject-publish", "a length=10 to=b,c; b " + full + " to=d; c " + full + " to=d; d length=6 overflow=reject-publish", 4, 2},
 		{"own target", "a length=10 to=a", 5, 5},
 		{"cycle", "a length=10 to=b; b " + full + " to=a", 5, 5},
 		{"cycle with room", "a length=10 to=b; b length=3 to=a", 2, 2},
-		{"later cycle", "a length=10 to=b; b length=2 to=c; c length=1 to=b", 2, 3},
+		{"later cycle", "a length=10 to=b; b length=2 to=c; c length=1 to=b", 2, 2},
 		{"cycle of byte limits", "a bytes=20 to=b; b bytes=6 to=a", 2, 2},
 	} {
 		for name, run := range overflowingActions {
@@ -209,19 +198,3 @@ func TestEveryActionBoundsTheLossOfAnUnknownOrder(t *testing.T) {
 	}
 }
 
-func TestImportReportsItsUpperBoundAsOne(t *testing.T) {
-	n := newOverflowCase(t, "a length=10 to=b; b length=10 has=10 to=c; c")
-	refusals := n.importAll(n.fill())
-	if len(refusals) != 5 || !strings.Contains(refusals[0], "may drop messages") {
-		t.Errorf("got %q, want 5 refusals that say what may happen", refusals)
-	}
-}
-
-func TestImportLosesNothingThroughARefusedCopy(t *testing.T) {
-	n := newOverflowCase(t, "a length=10 overflow=reject-publish-dlx to=b; b length=10 has=8")
-	refused := len(n.importAll(n.fill()))
-	if trashed := n.lostMessages(n.names); refused != 5 || trashed > 0 {
-		t.Errorf("refused %d and trashed %d, want 5 and 0", refused, trashed)
-	}
-	n.expect("b", strings.Repeat("xx ", 8)+"11 12")
-}

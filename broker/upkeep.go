@@ -94,6 +94,15 @@ func (u *upkeep) stop() {
 	u.buryAll() // the dead letters that have waited behind a write that is now dropped
 }
 
+func (u *upkeep) stopping() bool {
+	select {
+	case <-u.quit:
+		return true
+	default:
+		return false
+	}
+}
+
 func (u *upkeep) signal() {
 	select {
 	case u.wake <- struct{}{}:

@@ -40,6 +40,7 @@ type DiskGate struct {
 	sample    func()
 	onDropped func(count int)
 	wake      chan struct{} // holds one token
+	hurry     chan struct{} // likewise
 
 	mu      sync.Mutex  // a leaf
 	arrived []DiskWrite // guarded by mu
@@ -51,13 +52,21 @@ type DiskGate struct {
 // NewDiskGate returns a gate that calls sample to renew the DiskCredit. onDropped reports writes
 // without a connection that have exceeded their memory limit.
 func NewDiskGate(sample func(), onDropped func(count int)) *DiskGate {
-	return &DiskGate{sample: sample, onDropped: onDropped, wake: make(chan struct{}, 1)}
+	return &DiskGate{sample: sample, onDropped: onDropped, wake: make(chan struct{}, 1), hurry: make(chan struct{}, 1)}
 }
 
 // Signal requests a sample. Any goroutine may call it.
 func (g *DiskGate) Signal() {
 	select {
 	case g.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Hurry is Signal, but does not wait for diskRetry if writes are waiting already.
+func (g *DiskGate) Hurry() {
+	select {
+	case g.hurry <- struct{}{}:
 	default:
 	}
 }
@@ -86,6 +95,7 @@ func (g *DiskGate) Run(quit <-chan struct{}) {
 		case <-quit:
 			return
 		case <-wake:
+		case <-g.hurry:
 		case <-retry:
 		}
 		g.takeArrived() // before the sample, so that an old sample blocks no client

@@ -10,21 +10,10 @@ import (
 	"github.com/firemq/firemq/broker/internal/inventory"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/broker/queue"
-	"github.com/firemq/firemq/internal/dedup"
 	"github.com/firemq/firemq/internal/moves"
 )
 
-// This file serves imports and migrations, whose messages are not in the broker yet.
-
-// roomFor reports whether n more messages of one size fit, and how many retained oversized messages
-// they displace.
-func roomFor(q Source, n, size int) (fits bool, displaced int) {
-	cfg, bytes := &q.Settings().Config, int64(n)*int64(size)
-	sm := q.LockState()
-	defer q.UnlockState()
-	later, laterBytes := readyLater(sm, cfg)
-	return sm.HasRoom(cfg, later+n, laterBytes+bytes), sm.Displaces(cfg, n, bytes)
-}
+// This file serves migrations, whose messages are not in the broker yet.
 
 // readyLater counts the delayed messages that push others out when they are due.
 func readyLater(sm *queue.Queue, cfg *queue.Config) (n int, bytes int64) {
@@ -33,31 +22,6 @@ func readyLater(sm *queue.Queue, cfg *queue.Config) (n int, bytes int64) {
 	}
 	retries, retryBytes := sm.Retries()
 	return sm.Delayed() - retries, sm.DelayedBytes() - retryBytes
-}
-
-// ForwardsExcess reports whether the message that m pushes out reaches queues that have room for it,
-// after those that are underway. An event loop cannot read that message from disk, so m stands in for
-// it, and a full target counts as a loss. False therefore means only that a message may be lost.
-func ForwardsExcess(q Source, m *message.Message, underway int, now int64) bool {
-	s := q.Settings()
-	if s.DeadLetterExchange == nil {
-		return false
-	}
-	route, err := q.RouteDeadLetter(m, queue.MaxLen, s, now, dedup.Trial{})
-	for _, target := range route.Targets {
-		if !keeps(target, underway+1, len(m.Body())) {
-			return false
-		}
-	}
-	return err == nil && len(route.Targets) > 0
-}
-
-func keeps(q Source, n, size int) bool {
-	if q.Object().Kind != inventory.Queue {
-		return !q.IsLimitedStream()
-	}
-	fits, displaced := roomFor(q, n, size)
-	return fits && displaced == 0 && q.Settings().Config.MessageTTL != 0
 }
 
 // maxMigrated bounds the messages that Migrate adds to a trial.

@@ -6,25 +6,6 @@ import (
 	"github.com/firemq/firemq/internal/moves"
 )
 
-func TestForwardsExcess(t *testing.T) {
-	m := newMessage("", "x")
-	defer m.Release()
-	for queues, want := range map[string]bool{
-		"a":                           false,
-		"a dlx=missing":               false,
-		"a dlx=b; b":                  true,
-		"a dlx=b; b max=2":            true,
-		"a dlx=b; b max=1":            false, // the letter that is underway takes its room
-		"a dlx=b; b max=0 dlx=c; c":   false,
-		"a dlx=b,c; b; c ttl=0":       false,
-		"a dlx=b; b stream=100000000": false,
-	} {
-		if got := ForwardsExcess(topology(queues)["a"], m, 1, 1); got != want {
-			t.Errorf("%s: got %t", queues, got)
-		}
-	}
-}
-
 func TestMigrate(t *testing.T) {
 	const unknown = -1
 	for _, c := range []struct {

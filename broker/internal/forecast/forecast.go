@@ -13,7 +13,7 @@
 //     close has not examined.
 //   - A forecast belongs to one goroutine, which must hold no lock. It locks one Source at a time,
 //     and only for a bounded amount of work.
-//   - A Forecast can wait for the disk. An event loop may call only ForwardsExcess.
+//   - A forecast can wait for the disk, so an event loop must not run one.
 package forecast
 
 import (
@@ -56,8 +56,9 @@ type Forecast struct {
 	returning []returningLetter
 	amplifies bool // a dead letter has had several targets, or a target that can make several of it
 
-	transfer Transfer         // zero for other actions
-	latest   *message.Message // the message that a guarded transfer is adding
+	transfer       Transfer         // zero for other actions
+	latest         *message.Message // the message that a guarded transfer is adding
+	expectsDelayed bool             // see expectDelayed
 
 	lineages   []lineage
 	lineageIDs map[lineage]uint16
@@ -77,9 +78,9 @@ type Queue struct {
 	// emptying.
 	busy bool
 
-	copied, uncopied int        // see copyHead
-	targets          []Source   // nil until reachable needs them
-	departure        *Departure // nil unless the action requeues its deliveries
+	inOrder, uncopied int        // see copyHead
+	targets           []Source   // nil until reachable needs them
+	departure         *Departure // nil unless the action requeues its deliveries
 
 	// These serve a guarded transfer.
 	untried      []arrival // messages that have found room while there is no trial
@@ -132,6 +133,9 @@ func (f *Forecast) Of(q Source) *Queue {
 		}
 		f.queues[q] = p
 		f.order = append(f.order, p)
+		if f.expectsDelayed {
+			p.expectDelayed()
+		}
 	}
 	return p
 }

@@ -35,7 +35,7 @@ func (f *Forecast) intern(l lineage) uint16 {
 
 // sourceOf returns the reference to a message that a transfer adds.
 func (f *Forecast) sourceOf(place queue.Place) queue.Source {
-	moved := lineage{parent: f.intern(lineage{root: f.transfer.From})}
+	moved := lineage{parent: f.intern(lineage{root: f.transfer.origin})}
 	return queue.Source{Lineage: f.intern(moved), Place: place}
 }
 

@@ -28,21 +28,26 @@ func (p *Queue) reachable() []Source {
 	return p.targets
 }
 
-// copyHead copies one page of a long queue, and lowers the limits in cfg by the other messages. The
-// queue must be locked.
+// copyHead copies one page of a long queue, and lowers the limits in cfg by the other messages. It
+// sets inOrder to the number of messages that leave before any uncopied one. The queue must be locked.
 func (p *Queue) copyHead(sm *queue.Queue, cfg *queue.Config) {
 	p.trial.Copy(sm)
 	retries, bytes := sm.Retries()
 	bytes += sm.Bytes()
 	page := sm.NewTrial(p.f.now) // a trial shows its entries only by removing them
 	page.Copy(sm)
+	// The priorities of a quorum queue take turns, so an uncopied message can precede a copied one.
+	takesTurns := cfg.Quorum && !cfg.StrictPriorities
+	p.uncopied = sm.Len() + retries
 	empty(page, *cfg, func(batch []queue.Dead) {
-		p.copied += len(batch)
+		p.uncopied -= len(batch)
 		for i := range batch {
 			bytes -= int64(batch[i].Entry.Size)
+			if !takesTurns || batch[i].Entry.Priority == 0 {
+				p.inOrder++
+			}
 		}
 	})
-	p.uncopied = sm.Len() + retries - p.copied
 	lowerLimits(cfg, p.uncopied, bytes)
 }
 
@@ -59,5 +64,5 @@ func lowerLimits(cfg *queue.Config, n int, bytes int64) {
 // exceedsCopy reports whether the uncopied messages can leave, and their sizes or routes matter.
 func (p *Queue) exceedsCopy() bool {
 	matter := p.settings.Config.MaxBytes != queue.None || p.settings.DeadLetterExchange != nil
-	return matter && p.uncopied > 0 && p.arrivals.removed > p.copied
+	return matter && p.uncopied > 0 && p.arrivals.removed > p.inOrder
 }

@@ -15,11 +15,14 @@ type Transfer struct {
 	Copy func(m *message.Message) *message.Message
 	// Guard returns the transfer's room in a stream. It is nil unless the transfer stops at a loss.
 	Guard func(stream Source) StreamRoom
+
+	origin origin // From, except for an import
 }
 
 // NewTransfer is New for a transfer.
 func NewTransfer(now int64, x Transfer) *Forecast {
 	f := New(now)
+	x.origin = x.From
 	f.transfer = x
 	from := f.Of(x.From)
 	from.busy = from.Bounded()

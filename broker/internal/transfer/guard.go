@@ -119,26 +119,61 @@ func (g *Guard) admitNow(q Queue, state *queue.Queue, m *message.Message, mayOve
 	return g.admit(q, r)
 }
 
+// Verdict is the result of forecast.Import for one message.
+type Verdict uint8
+
+const (
+	Unexamined Verdict = iota // no forecast has seen the message
+	Safe                      // the messages that it pushes out reach queues that keep them
+	Unsafe                    // it may cause a loss
+)
+
 // AdmitImport returns only the guard's own refusals, because a queue that rejects publishes does so
-// itself. forwards reports whether the message that m pushes out reaches queues that keep it. No lock
-// is held.
-func (g *Guard) AdmitImport(q Queue, m *message.Message, forwards func() bool) *base.Error {
-	s := q.Settings()
-	switch {
-	case q.IsLimitedStream():
-		g.streamRoom(q).TakeChunk()
-		g.admitToStream(q, m)
-	case forecast.Bounded(q, s):
-		r := roomIn(q.LockState(), &s.Config, len(m.Body()), true)
-		q.UnlockState()
-		overflows := !r.fits || s.Config.MessageTTL == 0
-		r.mayOverflow = overflows && g.mode == StopAtLoss && forwards()
-		full := g.admit(q, r)
-		// The queue's own refusal would dead-letter a copy, which may push messages out of a target.
-		copies := s.Config.Overflow == queue.RejectPublishDLX && s.DeadLetterExchange != nil
-		if full != nil && copies && !r.mayOverflow {
-			return full
+// itself. It cannot decide for an Unexamined message that would cause a dead letter. No lock is held.
+func (g *Guard) AdmitImport(to []Queue, m *message.Message, v Verdict) (decided bool, _ *base.Error) {
+	for _, q := range to {
+		if g.stopped[q] != nil {
+			return true, g.stopped[q]
 		}
 	}
-	return g.stopped[q]
+	for _, q := range to {
+		decided, e := g.admitToQueue(q, m, v)
+		if !decided || e != nil {
+			return decided, e
+		}
+	}
+	for _, q := range to { // last, because they charge their room
+		if !q.IsLimitedStream() {
+			continue
+		}
+		g.streamRoom(q).TakeChunk()
+		g.admitToStream(q, m)
+		if g.stopped[q] != nil {
+			return true, g.stopped[q]
+		}
+	}
+	return true, nil
+}
+
+func (g *Guard) admitToQueue(q Queue, m *message.Message, v Verdict) (decided bool, _ *base.Error) {
+	s := q.Settings()
+	if !forecast.Bounded(q, s) {
+		return true, nil
+	}
+	r := roomIn(q.LockState(), &s.Config, len(m.Body()), true)
+	q.UnlockState()
+	// The queue's own refusal would dead-letter a copy, which may push messages out of a target.
+	copies := s.Config.Overflow == queue.RejectPublishDLX && s.DeadLetterExchange != nil
+	overflows := !r.fits || s.Config.MessageTTL == 0
+	if overflows && g.mode == StopAtLoss && (copies || forecast.DeadLettersExcess(q)) {
+		if v == Unexamined {
+			return false, nil
+		}
+		r.mayOverflow = v == Safe
+	}
+	full := g.admit(q, r)
+	if full != nil && copies && !r.mayOverflow {
+		return true, full
+	}
+	return true, g.stopped[q]
 }

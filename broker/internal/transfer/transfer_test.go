@@ -21,7 +21,13 @@ func summary(r *browse.Transferred) string {
 }
 
 func streamFor(messages int64) func(*fakeQueue) {
-	return func(q *fakeQueue) { q.log = &fakeLog{headroom: messages * store.RecordSize(newMessage(), 0)} }
+	return func(q *fakeQueue) { q.log = &fakeLog{headroom: messages * recordSize()} }
+}
+
+func recordSize() int64 {
+	m := newMessage()
+	defer m.Release()
+	return store.RecordSize(m, 0)
 }
 
 func TestMoveAndItsPreviewAgree(t *testing.T) {
@@ -144,7 +150,7 @@ func TestStreamRoomPassesToTheNextRequest(t *testing.T) {
 	x := b.transfer(browse.Copy, StopAtLoss, to)
 	x.Request.Limit = 2
 	e := x.Run()
-	if left := browse.StreamRoom(x.Result.Next); e != nil || left != store.RecordSize(newMessage(), 0) {
+	if left := browse.StreamRoom(x.Result.Next); e != nil || left != recordSize() {
 		t.Errorf("%d bytes are left, %v", left, e)
 	}
 }
@@ -166,23 +172,31 @@ func TestAdviceNamesTheSource(t *testing.T) {
 
 func TestImport(t *testing.T) {
 	for name, c := range map[string]struct {
-		to                *fakeQueue
-		forwards, refused bool
+		to      *fakeQueue
+		verdict Verdict // that the guard must ask for
+		refused bool
 	}{
 		"room":          {to: newQueue("to", 0, maxLength(1))},
 		"full":          {to: newQueue("to", 1, maxLength(1)), refused: true},
 		"rejects":       {to: newQueue("to", 1, maxLength(1), rejecting)}, // the queue's own refusal follows
-		"forwarded":     {to: newQueue("to", 1, maxLength(1), deadLettersTo(nil)), forwards: true},
-		"not forwarded": {to: newQueue("to", 1, maxLength(1), deadLettersTo(nil)), refused: true},
+		"forwarded":     {to: newQueue("to", 1, maxLength(1), deadLettersTo(nil)), verdict: Safe},
+		"not forwarded": {to: newQueue("to", 1, maxLength(1), deadLettersTo(nil)), verdict: Unsafe, refused: true},
 		"stream":        {to: newQueue("to", 0, streamFor(1)), refused: true}, // each publish can need a chunk
 	} {
-		g, m := NewGuard(StopAtLoss, FromClient, browse.Cursor{}), newMessage()
-		first := g.AdmitImport(c.to, m, func() bool { return c.forwards })
-		if (first != nil) != c.refused {
-			t.Errorf("%s: %v", name, first)
+		g, m, to := NewGuard(StopAtLoss, FromClient, browse.Cursor{}), newMessage(), []Queue{c.to}
+		decided, first := g.AdmitImport(to, m, Unexamined)
+		if decided != (c.verdict == Unexamined) {
+			t.Errorf("%s: decided is %t without a forecast", name, decided)
 		}
-		if e := g.AdmitImport(c.to, m, func() bool { return true }); e != first {
+		if !decided {
+			decided, first = g.AdmitImport(to, m, c.verdict)
+		}
+		if !decided || (first != nil) != c.refused {
+			t.Errorf("%s: got %t, %v", name, decided, first)
+		}
+		if _, e := g.AdmitImport(to, m, Safe); e != first {
 			t.Errorf("%s: the next message gets %v after %v", name, e, first)
 		}
+		m.Release()
 	}
 }
