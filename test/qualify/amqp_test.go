@@ -39,9 +39,12 @@ const paddingHeader = "padding"
 
 func sendAMQP(ch *amqp.Channel, batch []message) error {
 	for _, m := range batch {
-		p := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: m.body()}
+		p := amqp.Publishing{DeliveryMode: amqp.Persistent, Body: m.body(), Headers: amqp.Table{}}
 		if m.source.padding != "" {
-			p.Headers = amqp.Table{paddingHeader: m.source.padding}
+			p.Headers[paddingHeader] = m.source.padding
+		}
+		if m.source.maxDelay > 0 {
+			p.Headers["x-delay"] = m.number * 257 % m.source.maxDelay
 		}
 		if err := ch.Publish(loadExchange, m.source.routingKey(), false, false, p); err != nil {
 			return err

@@ -31,6 +31,7 @@ var features = []string{
 	"quorum", "groups", "priorities", "deduplication", "delivery rate", "early delivery",
 	"ttl", "length limit", "rejects", "delivery limit", "links", "workers", "retry loops",
 	"large headers", "transactions", "stuck consumers", "clients that close", "streams", "bucket",
+	"delays", "imports",
 }
 
 // round is one cycle of the crowded campaign, on new brokers. It belongs to the test's goroutine.

@@ -69,6 +69,10 @@ func (t *tenant) startRandomLane() {
 		l.sink.allowEarly()
 		t.put("policies", l.name, arguments{"pattern": "^" + l.name + "$", "definition": arguments{"deliver-early": true}})
 	}
+	if t.uses("delays") && t.rng.IntN(2) == 0 {
+		l.source.maxDelay = pick(t.campaign, 50, 3000)
+		l.sink.contract = anyOrder
+	}
 	if t.uses("stuck consumers") {
 		t.load.publishers.run("stuck consumer of "+l.name, t.nodes, holdDeliveries(l.entry))
 	}
@@ -99,7 +103,7 @@ func (l *lane) randomPublisher() func(*source) client {
 	switch {
 	case l.source.transactional:
 		return transactAMQP
-	case l.source.padding != "":
+	case l.source.padding != "" || l.source.maxDelay > 0:
 		return publishAMQP
 	}
 	mqtt := func(s *source) client { return publishMQTT(s, false) }

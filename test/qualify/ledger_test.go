@@ -35,6 +35,7 @@ type source struct {
 	name          string
 	transactional bool
 	padding       string // a header of its messages over AMQP 0-9-1
+	maxDelay      int    // in ms, likewise
 
 	// Guarded by ledger.mu.
 	fates       []fate // by number

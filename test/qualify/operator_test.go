@@ -147,15 +147,17 @@ func (a *archive) fill(size int) int {
 	return len(messages)
 }
 
-// length is 0 for a deleted queue.
-func (a *archive) length() int {
+func (a *archive) length() int { return a.lengthOf(a.queue) }
+
+// lengthOf is 0 for a deleted queue.
+func (a *archive) lengthOf(queue string) int {
 	var queues []struct {
 		Name     string
 		Messages int
 	}
 	a.await("the queues are listed", func() error { return a.healthy().api().TryGet(a.path("queues", ""), &queues) })
 	for _, q := range queues {
-		if q.Name == a.queue {
+		if q.Name == queue {
 			return q.Messages
 		}
 	}
@@ -213,8 +215,11 @@ func (a *archive) restore() (lost int) {
 }
 
 // countInTrash returns the number of messages that the undo command selects.
-func (a *archive) countInTrash() (messages int) {
-	selection := slices.Concat([]string{"trash", "list"}, a.undo[2:], []string{"--json"})
+func (a *archive) countInTrash() int { return a.countSelected(a.undo[2:]...) }
+
+// countSelected returns the number of messages that "trash list" finds with the arguments.
+func (a *archive) countSelected(args ...string) (messages int) {
+	selection := slices.Concat([]string{"trash", "list"}, args, []string{"--json"})
 	var trash struct{ Entries []struct{ Messages int } }
 	must.Succeed(a, json.Unmarshal([]byte(a.mustRun(selection...).Stdout), &trash))
 	for _, entry := range trash.Entries {

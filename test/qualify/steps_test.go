@@ -25,6 +25,7 @@ type step struct {
 var steps = []step{
 	{"the operator removes messages", 4, (*round).removeMessages},
 	{"the operator undoes a removal", 3, (*round).undo},
+	{"the operator moves or imports messages", 2, (*round).transferMessages},
 	{"the operator changes a limit", 1, (*round).changeLimit},
 	{"the operator closes the connections", 1, (*round).closeConnections},
 	{"a user with few permissions", 1, (*round).trespass},
