@@ -47,7 +47,7 @@ func (n *testNode) deadLetterToAll(exchange string, queues ...string) table.Fiel
 func randomBodies(r *rand.Rand, count int) (words string, bytes int) {
 	bodies := make([]string, count)
 	for i := range bodies {
-		bodies[i] = strings.Repeat("0", oneOf(r, 0, 0, 2, 8, 20)) + strconv.Itoa(r.IntN(3))
+		bodies[i] = strings.Repeat("0", oneOf(r, 0, 0, 2, 8, 20)) + strconv.Itoa(oneOf(r, 0, 1, 2, 9))
 		bytes += len(bodies[i])
 	}
 	return strings.Join(bodies, " "), bytes
@@ -186,6 +186,41 @@ func TestSimulationOfPreviews(t *testing.T) {
 					t.Errorf("%d messages are lost, but %d in the preview %v", lost, preview.Lost, effects)
 				}
 			})
+		})
+	}
+}
+
+// The forecast of a close reads only a sample of the dead letters, and copies only the head of a long
+// queue. Both omit priorities, which decide the sizes of the messages that leave.
+func TestPreviewOfALargeCloseFollowsPriorities(t *testing.T) {
+	const high, low = "000000009 ", "000000000 " // the number is also the priority
+	for name, c := range map[string]struct {
+		target         table.Field
+		held, inTarget string
+	}{
+		"of dead letters": {number("x-max-priority", 2), strings.Repeat(high, 1100) + strings.Repeat(low, 100), strings.Repeat("1 ", 1000)},
+		"that take turns": {word("x-queue-type", "quorum"), strings.Repeat(low, 100), strings.Repeat("0 ", 3000) + strings.Repeat(high, 1100)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newTestNode(t).useTrash(TrashOptions{})
+			held := strings.Count(c.held, " ")
+			n.classic("b", c.target, number("x-max-length-bytes", int64(len(c.inTarget)-strings.Count(c.inTarget, " "))))
+			n.putPriorities("b", c.inTarget)
+			n.classic("a", number("x-max-length", int64(held)), n.deadLetterToAll("after.a", "b"))
+			n.putPriorities("a", c.held)
+			hung := connect(t, n.b)
+			for range held {
+				_, e := hung.ch.Get("a", false, func(*Delivery, int) {})
+				n.ok(e)
+				hung.end()
+			}
+			n.putPriorities("a", c.held)
+			preview := new(Review)
+			preview.AddClosing(n.b, []ConnRef{{hung.Conn}}, nil)
+			hung.Close()
+			if lost := n.lostMessages([]string{"a", "b"}); lost == 0 || lost != preview.Lost {
+				t.Errorf("%d messages are lost, but %d in the preview", lost, preview.Lost)
+			}
 		})
 	}
 }

@@ -83,7 +83,7 @@ func (p *Queue) letterOf(source queue.Source, size int, reason queue.Reason) (l 
 	f := p.f
 	l.source, l.size = source, size
 	l.source.Lineage = f.intern(lineage{parent: source.Lineage, via: p, reason: reason})
-	if f.samples != nil && f.letterBytes >= maxSampledBytes {
+	if f.samples != nil && f.letterBytes >= maxSampledBytes && !p.needsEveryLetter() {
 		l.sample, found = f.samples[l.source.Lineage]
 		if len(l.route.Targets) > 0 {
 			l.route.Targets = p.reachable()

@@ -52,7 +52,7 @@ func (f *Forecast) nextStep() {
 func (p *Queue) noteArrival(feeder *Queue, m *message.Attributes, size int) {
 	cfg, o := &p.settings.Config, &p.arrivals
 	priority := -1
-	if m.HasPriority() && (cfg.Quorum || cfg.MaxPriority != queue.None) {
+	if m.HasPriority() && sortsByPriority(cfg) {
 		priority = int(m.Priority)
 	}
 	o.mixedPriorities = o.mixedPriorities || o.offered > 0 && o.priority != priority

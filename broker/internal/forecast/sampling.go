@@ -3,6 +3,7 @@ package forecast
 import (
 	"slices"
 
+	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/broker/queue"
 )
 
@@ -37,7 +38,7 @@ func (p *Queue) copyHead(sm *queue.Queue, cfg *queue.Config) {
 	page := sm.NewTrial(p.f.now) // a trial shows its entries only by removing them
 	page.Copy(sm)
 	// The priorities of a quorum queue take turns, so an uncopied message can precede a copied one.
-	takesTurns := cfg.Quorum && !cfg.StrictPriorities
+	takesTurns := cfg.Quorum && !cfg.StrictPriorities && hasNormalPriority(sm)
 	p.uncopied = sm.Len() + retries
 	empty(page, *cfg, func(batch []queue.Dead) {
 		p.uncopied -= len(batch)
@@ -51,6 +52,14 @@ func (p *Queue) copyHead(sm *queue.Queue, cfg *queue.Config) {
 	lowerLimits(cfg, p.uncopied, bytes)
 }
 
+// hasNormalPriority reports whether a quorum queue has a ready message of its last level.
+func hasNormalPriority(sm *queue.Queue) bool {
+	var at queue.Place
+	var found []queue.Entry
+	more := sm.Browse(&at, 1, &found)
+	return more || len(found) > 0
+}
+
 // lowerLimits reserves room for n messages that a trial does not have.
 func lowerLimits(cfg *queue.Config, n int, bytes int64) {
 	if cfg.MaxLength != queue.None {
@@ -61,8 +70,23 @@ func lowerLimits(cfg *queue.Config, n int, bytes int64) {
 	}
 }
 
+// needsEveryLetter reports whether the loss in a target depends on the priority of each dead letter,
+// so that no sample can stand for them.
+func (p *Queue) needsEveryLetter() bool {
+	return slices.ContainsFunc(p.reachable(), func(q Source) bool {
+		s := p.f.SettingsOf(q)
+		return Bounded(q, s) && sortsByPriority(&s.Config) && identityMatters(s)
+	})
+}
+
+func sortsByPriority(cfg *queue.Config) bool { return cfg.Quorum || cfg.MaxPriority != queue.None }
+
+// identityMatters reports whether a queue's loss depends on the sizes or routes of the messages that leave.
+func identityMatters(s *catalog.Effective) bool {
+	return s.Config.MaxBytes != queue.None || s.DeadLetterExchange != nil
+}
+
 // exceedsCopy reports whether the uncopied messages can leave, and their sizes or routes matter.
 func (p *Queue) exceedsCopy() bool {
-	matter := p.settings.Config.MaxBytes != queue.None || p.settings.DeadLetterExchange != nil
-	return matter && p.uncopied > 0 && p.arrivals.removed > p.inOrder
+	return identityMatters(p.settings) && p.uncopied > 0 && p.arrivals.removed > p.inOrder
 }
