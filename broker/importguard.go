@@ -20,9 +20,9 @@ import (
 // goroutine forecasts them together.
 type importGuard struct {
 	b     *Broker
-	guard *transfer.Guard // belongs to the disk gate while a message waits, and otherwise to the reader
+	guard *transfer.Guard // belongs to the running forecast, the disk gate while a message waits, or the reader
 
-	feeders []*Queue // have dead letters of the previous forecast; belongs to the running one
+	batches forecast.Import // belongs to the running forecast
 
 	mu          sync.Mutex    // a leaf
 	waiting     []*importWait // oldest first
@@ -33,7 +33,7 @@ type importGuard struct {
 type importWait struct {
 	*diskWait
 	owner   *importGuard
-	verdict transfer.Verdict // guarded by owner.mu
+	verdict forecast.Verdict // guarded by owner.mu
 }
 
 // newImportGuard returns nil if the connection's publishes may drop messages.
@@ -42,7 +42,11 @@ func newImportGuard(c *Conn) *importGuard {
 	if mode.Str != moves.GuardOn && (mode.Str != moves.GuardDefault || !c.b.guardsClients()) {
 		return nil
 	}
-	return &importGuard{b: c.b, guard: transfer.NewGuard(c.b.guardMode(false, true), transfer.FromClient, Cursor{})}
+	return &importGuard{
+		b:       c.b,
+		guard:   transfer.NewGuard(c.b.guardMode(false, true), transfer.FromClient, Cursor{}),
+		batches: forecast.Import{Quit: c.b.upkeep.quit},
+	}
 }
 
 // publish replaces Channel.publish. Only a publish with a confirm can be refused.
@@ -60,7 +64,7 @@ func (g *importGuard) publish(ch *Channel, t *turn, pubs []publish) {
 		var e *Error
 		decided := false
 		if !behind {
-			decided, e = g.admit(p, transfer.Unexamined)
+			decided, e = g.admit(p, forecast.Verdict{})
 		}
 		switch {
 		case !decided:
@@ -86,7 +90,10 @@ func (g *importGuard) publish(ch *Channel, t *turn, pubs []publish) {
 	g.b.disk.Hurry()
 }
 
-func (g *importGuard) admit(p *publish, v transfer.Verdict) (decided bool, _ *Error) {
+func (g *importGuard) admit(p *publish, v forecast.Verdict) (decided bool, _ *Error) {
+	if allGone(p.queues) { // a confirm would count a message that no queue and no trash has
+		return true, refuse(NotFound, "%s was deleted during the import", queueName(p.queues[0].name, p.queues[0].vhost))
+	}
 	return g.guard.AdmitImport(destinationsOf(p.queues...), p.msg, v)
 }
 
@@ -145,7 +152,7 @@ func (g *importGuard) forgetVerdicts() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, w := range g.waiting {
-		w.verdict = transfer.Unexamined
+		w.verdict = forecast.Verdict{}
 	}
 }
 
@@ -169,16 +176,13 @@ func (g *importGuard) startForecast() {
 	}
 	g.forecasting = true
 	g.b.upkeep.running.Go(func() {
-		safe := g.forecast(messages)
+		verdicts := g.forecast(messages)
 		for i := range messages {
 			messages[i].Msg.Release()
 		}
 		g.mu.Lock()
-		for i := range safe {
-			waits[i].verdict = transfer.Unsafe
-			if safe[i] {
-				waits[i].verdict = transfer.Safe
-			}
+		for i, v := range verdicts {
+			waits[i].verdict = v
 		}
 		g.forecasting = false
 		g.mu.Unlock()
@@ -187,15 +191,17 @@ func (g *importGuard) startForecast() {
 }
 
 // forecast first waits for the dead letters of the previous batch, whose room it would assign again.
-func (g *importGuard) forecast(messages []forecast.Imported) (safe []bool) {
-	const step = 100 * time.Millisecond // the longest delay of a shutdown
+func (g *importGuard) forecast(messages []forecast.Imported) []forecast.Verdict {
+	const step = 100 * time.Millisecond // between looks at a shutdown
 	deadline := time.Now().Add(forecast.Timeout)
-	for finishForwarding(g.feeders, time.Now().Add(step)) != nil {
+	for finishForwarding(queuesOfSources(g.batches.Feeders), time.Now().Add(step)) != nil {
 		if time.Now().After(deadline) || g.b.upkeep.stopping() {
-			return []bool{false}
+			return []forecast.Verdict{{Examined: true, Unsafe: messages[0].To}}
 		}
 	}
-	safe, feeders := forecast.Import(g.b.opt.Now(), messages)
-	g.feeders = queuesOfSources(feeders)
-	return safe
+	verdicts := g.batches.Next(g.b.opt.Now(), messages)
+	if len(g.batches.Feeders) > 0 {
+		g.guard.ExpectDeadLetters()
+	}
+	return verdicts
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/moves"
 	"github.com/firemq/firemq/internal/must"
@@ -93,6 +94,62 @@ func TestImportIsGuardedAfterAWaitForDiskSpace(t *testing.T) {
 	}
 }
 
+func TestImportIsRefusedIfItsQueueIsDeletedDuringAWait(t *testing.T) {
+	s := newSpaceBroker(t, memDisk(), Snapshot{})
+	s.declare(QueueDeclare{Name: "q", Durable: true})
+	s.setFree(0)
+	importer := newImporter(t, s.b)
+	importer.publishKey("q", "new", true)
+	importer.end()
+	_, e := s.DeleteQueue("q", false, false)
+	s.ok(e)
+	s.setFree(ample)
+	if refusals := importer.awaitRefusals(); len(refusals) != 1 || !strings.Contains(refusals[0], "was deleted") {
+		t.Errorf("got the refusals %q", refusals)
+	}
+}
+
+func TestImportIgnoresTheTargetOfAQueueWithRoom(t *testing.T) {
+	n := newOverflowCase(t, "q length=2 has=2 to=dead; dead; audit length=100 to=missing")
+	n.deadLetterToAll("both", "q", "audit")
+	importer := newImporter(t, n.b)
+	for range 10 {
+		importer.publishTo("both", "", "new", true)
+	}
+	if refusals := importer.awaitRefusals(); len(refusals) > 0 {
+		t.Errorf("got the refusals %q", refusals)
+	}
+}
+
+// importDelayed publishes a message that is due in a second.
+func (c *client) importDelayed(queue, body string) {
+	a := message.Attributes{Encoding: message.AMQP, Expiration: -1, Persistent: true, Delay: 1000}
+	m := message.New(a, nil, []byte(queue), nil, len(body))
+	copy(m.Body(), body)
+	c.seq++
+	c.ok(c.ch.Publish(&Publish{Msg: m, Seq: c.seq}))
+}
+
+// Later messages go to the dead-letter queue itself, before the delayed ones push any into it.
+func TestImportReservesRoomForLaterDeadLetters(t *testing.T) {
+	for delayed, accepted := range map[int]int{3: 7, 8: 2} { // 8 exceed the limit by themselves
+		n := newOverflowCase(t, "q length=5 has=5 to=dead; dead length=10")
+		importer := newImporter(t, n.b)
+		for range delayed {
+			importer.importDelayed("q", "later")
+		}
+		for range 10 {
+			importer.publishKey("dead", "now", true)
+		}
+		refused := len(importer.awaitRefusals())
+		n.elapse(1000)
+		must.Eventually(t, "a full dead-letter queue", func() bool { return counts(n.b, "q").Delayed == 0 && counts(n.b, "dead").Ready == 10 })
+		if trashed := n.lostMessages(n.names); refused != 10-accepted || trashed > 0 {
+			t.Errorf("%d delayed: refused %d and trashed %d, want %d and 0", delayed, refused, trashed, 10-accepted)
+		}
+	}
+}
+
 // The messages have any size, and their batches exceed that of one forecast.
 func TestImportLosesNothingInAnyChain(t *testing.T) {
 	seeded.Each(t, 20, 500, func(t *testing.T, seed uint64) {
@@ -104,8 +161,9 @@ func TestImportLosesNothingInAnyChain(t *testing.T) {
 		n := newOverflowCase(t, fmt.Sprintf("q bytes=%d has=20 to=%s; b %s to=%s; c %s",
 			oneOf(r, 40, 400), oneOf(r, "b", "b,c"), limit(), oneOf(r, "c", "q", "missing"), limit()))
 		importer := newImporter(t, n.b)
+		destinations := []string{"q", "q", "q", "b", "c"}[:oneOf(r, 1, 4, 5)]
 		for range 2 * maxPublishBatch {
-			importer.publishKey("q", strings.Repeat("x", oneOf(r, 1, 1, 2, 30)), r.IntN(4) > 0)
+			importer.publishKey(oneOf(r, destinations...), strings.Repeat("x", oneOf(r, 1, 1, 2, 30)), r.IntN(4) > 0)
 			if r.IntN(200) == 0 {
 				importer.end()
 			}

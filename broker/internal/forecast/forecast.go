@@ -37,6 +37,7 @@ type Forecast struct {
 	Rerouted bool
 	Keys     dedup.Trial // that deduplication exchanges would gain
 
+	quit      <-chan struct{}               // closing it has the effect of Deadline; may be nil
 	now       int64                         // Unix ms
 	settings  map[Source]*catalog.Effective // of the queues whose policies change
 	untrimmed map[Source]bool               // those of them that shrink, and get their limits only in their turn
@@ -67,12 +68,13 @@ type Forecast struct {
 // Queue is the future of one queue.
 type Queue struct {
 	outcome
-	f        *Forecast
-	q        Source
-	settings *catalog.Effective
-	trial    *queue.Trial // nil until a message may have to leave
-	room     StreamRoom   // of a stream that receives messages
-	arrivals arrivalOrder
+	f           *Forecast
+	q           Source
+	settings    *catalog.Effective
+	trial       *queue.Trial // nil until a message may have to leave
+	trialConfig queue.Config // its limits exclude the room of messages that it does not have
+	room        StreamRoom   // of a stream that receives messages
+	arrivals    arrivalOrder
 	// busy means that the forecast cannot follow dead letters into it now. It is either part of a
 	// cycle, which would recurse once for each message, or a bounded queue that a transfer is
 	// emptying.
@@ -87,6 +89,9 @@ type Queue struct {
 	lossy        bool      // the queue has refused a message, because that would have lost one
 	hasTarget    bool      // see lacksTarget
 	feedsBounded bool      // one of its dead letters has reached a queue with limits
+
+	reserved      int // see reserve
+	reservedBytes int64
 }
 
 // outcome has the counts of a Queue.
@@ -119,6 +124,15 @@ func New(now int64) *Forecast {
 		now: now, Deadline: time.Now().Add(Timeout), Keys: dedup.Trial{}, unblocked: map[Source]int{},
 		settings: map[Source]*catalog.Effective{}, untrimmed: map[Source]bool{}, queues: map[Source]*Queue{},
 		lineages: make([]lineage, 1), lineageIDs: map[lineage]uint16{}, reached: map[inventory.Object]map[string]bool{},
+	}
+}
+
+func (f *Forecast) overdue() bool {
+	select {
+	case <-f.quit:
+		return true
+	default:
+		return time.Now().After(f.Deadline)
 	}
 }
 
@@ -182,6 +196,8 @@ func (p *Queue) startTrial() {
 		sm = p.q.LockState()
 	}
 	p.q.UnlockState()
+	lowerLimits(&cfg, p.reserved, p.reservedBytes)
+	p.trialConfig = cfg
 	p.returnDeliveries(cfg)
 	p.trial.Reconfigure(cfg, p.remove)
 	if p.departure != nil {
@@ -344,7 +360,7 @@ func (p *Queue) route(m *message.Message, reason queue.Reason) (Route, error) {
 // deadLetter adds a message to the queues that its dead letter would reach.
 func (p *Queue) deadLetter(source queue.Source, size int, reason queue.Reason) (forwarded, certain bool) {
 	f := p.f
-	if f.Rerouted || time.Now().After(f.Deadline) {
+	if f.Rerouted || f.overdue() {
 		return false, false
 	}
 	l, found := p.letterOf(source, size, reason)

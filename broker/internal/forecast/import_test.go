@@ -9,7 +9,7 @@ func TestImport(t *testing.T) {
 	long := strings.Repeat("x", maxSampledLength)
 	for _, c := range []struct {
 		queues, bodies string
-		want           string // + for a safe message, and - for another
+		want           string // + for a safe message, - for another, and ? for one that needs room
 	}{
 		{"a has=x max=1 dlx=missing", "p q", "-"},
 		{"a has=x max=1 dlx=b; b", "p q", "++"},
@@ -19,7 +19,7 @@ func TestImport(t *testing.T) {
 		{"a has=x max=1 dlx=b; b stream=100000000", "p", "-"},
 		{"a has=xy max=2 dlx=b:xp; b", "p p", "+-"},  // the route of the displaced message decides
 		{"a has=x max=1 dlx=b:xq; b", "p q", "+-"},   // even if the import has added it
-		{"a has=x max=2 dlx=b:x; b", "p q r", "-+-"}, // a publisher could take the room of the first
+		{"a has=x max=2 dlx=b:x; b", "p q r", "?+-"}, // a publisher could take the room of the first
 		{"a has=wxyz max-length-bytes=4 dlx=b; b max=3", "ppp", "+"},
 		{"a has=wxyz max-length-bytes=4 dlx=b; b max=3", "pppp", "-"},
 		{"a has=x size=9 max=1 dlx=b; b max-length-bytes=8", "p", "-"},
@@ -33,10 +33,16 @@ func TestImport(t *testing.T) {
 		for body := range strings.FieldsSeq(c.bodies) {
 			messages = append(messages, Imported{newMessage("", body), to})
 		}
-		safe, _ := Import(1, messages)
 		got := ""
-		for _, ok := range safe {
-			got += map[bool]string{true: "+", false: "-"}[ok]
+		for _, v := range new(Import).Next(1, messages) {
+			switch {
+			case v.Unsafe != nil:
+				got += "-"
+			case v.NoTarget != nil:
+				got += "?"
+			default:
+				got += "+"
+			}
 		}
 		if got != c.want {
 			t.Errorf("%.80s with %.20s: got %s, want %s", c.queues, c.bodies, got, c.want)
@@ -44,5 +50,16 @@ func TestImport(t *testing.T) {
 		for _, m := range messages {
 			m.Msg.Release()
 		}
+	}
+}
+
+func TestImportReadsNothingAfterQuit(t *testing.T) {
+	quit := make(chan struct{})
+	close(quit)
+	a, m := topology("a has=x max=1 dlx=b; b")["a"], newMessage("", "p")
+	defer m.Release()
+	verdicts := (&Import{Quit: quit}).Next(1, []Imported{{m, []Source{a}}})
+	if verdicts[0].Unsafe == nil || len(a.deaths) > 0 {
+		t.Errorf("got %v after the dead letters %q", verdicts, a.deaths)
 	}
 }

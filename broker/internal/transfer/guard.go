@@ -1,6 +1,8 @@
 package transfer
 
 import (
+	"slices"
+
 	"github.com/firemq/firemq/broker/internal/base"
 	"github.com/firemq/firemq/broker/internal/browse"
 	"github.com/firemq/firemq/broker/internal/forecast"
@@ -38,6 +40,8 @@ type Guard struct {
 	from    browse.Cursor
 	stopped map[Queue]*base.Error
 	streams map[Queue]*streamRoom
+
+	expectsLetters bool
 }
 
 // NewGuard returns the guard of a request that starts at the cursor, or that of an import.
@@ -119,18 +123,13 @@ func (g *Guard) admitNow(q Queue, state *queue.Queue, m *message.Message, mayOve
 	return g.admit(q, r)
 }
 
-// Verdict is the result of forecast.Import for one message.
-type Verdict uint8
-
-const (
-	Unexamined Verdict = iota // no forecast has seen the message
-	Safe                      // the messages that it pushes out reach queues that keep them
-	Unsafe                    // it may cause a loss
-)
+// ExpectDeadLetters notes that an import's dead letters can take room in queues with limits. A queue's
+// length then no longer shows its room.
+func (g *Guard) ExpectDeadLetters() { g.expectsLetters = true }
 
 // AdmitImport returns only the guard's own refusals, because a queue that rejects publishes does so
-// itself. It cannot decide for an Unexamined message that would cause a dead letter. No lock is held.
-func (g *Guard) AdmitImport(to []Queue, m *message.Message, v Verdict) (decided bool, _ *base.Error) {
+// itself. It needs a verdict for a message that would cause a dead letter, or meet one. No lock is held.
+func (g *Guard) AdmitImport(to []Queue, m *message.Message, v forecast.Verdict) (decided bool, _ *base.Error) {
 	for _, q := range to {
 		if g.stopped[q] != nil {
 			return true, g.stopped[q]
@@ -155,7 +154,7 @@ func (g *Guard) AdmitImport(to []Queue, m *message.Message, v Verdict) (decided 
 	return true, nil
 }
 
-func (g *Guard) admitToQueue(q Queue, m *message.Message, v Verdict) (decided bool, _ *base.Error) {
+func (g *Guard) admitToQueue(q Queue, m *message.Message, v forecast.Verdict) (decided bool, _ *base.Error) {
 	s := q.Settings()
 	if !forecast.Bounded(q, s) {
 		return true, nil
@@ -165,14 +164,17 @@ func (g *Guard) admitToQueue(q Queue, m *message.Message, v Verdict) (decided bo
 	// The queue's own refusal would dead-letter a copy, which may push messages out of a target.
 	copies := s.Config.Overflow == queue.RejectPublishDLX && s.DeadLetterExchange != nil
 	overflows := !r.fits || s.Config.MessageTTL == 0
-	if overflows && g.mode == StopAtLoss && (copies || forecast.DeadLettersExcess(q)) {
-		if v == Unexamined {
-			return false, nil
-		}
-		r.mayOverflow = v == Safe
+	forwards := overflows && g.mode == StopAtLoss && (copies || forecast.DeadLettersExcess(q))
+	if !v.Examined && (forwards || g.expectsLetters) {
+		return false, nil
 	}
+	unsafe := slices.Contains(v.Unsafe, forecast.Source(q))
+	if unsafe && !overflows { // dead letters are on their way to it
+		r.fits = false
+	}
+	r.mayOverflow = forwards && !unsafe && !slices.Contains(v.NoTarget, forecast.Source(q))
 	full := g.admit(q, r)
-	if full != nil && copies && !r.mayOverflow {
+	if full != nil && (unsafe || copies && !r.mayOverflow) {
 		return true, full
 	}
 	return true, g.stopped[q]

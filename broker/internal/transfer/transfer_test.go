@@ -7,6 +7,7 @@ import (
 
 	"github.com/firemq/firemq/broker/internal/base"
 	"github.com/firemq/firemq/broker/internal/browse"
+	"github.com/firemq/firemq/broker/internal/forecast"
 	"github.com/firemq/firemq/broker/internal/store"
 )
 
@@ -172,29 +173,39 @@ func TestAdviceNamesTheSource(t *testing.T) {
 
 func TestImport(t *testing.T) {
 	for name, c := range map[string]struct {
-		to      *fakeQueue
-		verdict Verdict // that the guard must ask for
-		refused bool
+		to            *fakeQueue
+		fed           bool // by the import's dead letters
+		needsForecast bool
+		unsafe        bool // its verdict
+		refused       bool
 	}{
 		"room":          {to: newQueue("to", 0, maxLength(1))},
 		"full":          {to: newQueue("to", 1, maxLength(1)), refused: true},
 		"rejects":       {to: newQueue("to", 1, maxLength(1), rejecting)}, // the queue's own refusal follows
-		"forwarded":     {to: newQueue("to", 1, maxLength(1), deadLettersTo(nil)), verdict: Safe},
-		"not forwarded": {to: newQueue("to", 1, maxLength(1), deadLettersTo(nil)), verdict: Unsafe, refused: true},
+		"forwarded":     {to: newQueue("to", 1, maxLength(1), deadLettersTo(nil)), needsForecast: true},
+		"not forwarded": {to: newQueue("to", 1, maxLength(1), deadLettersTo(nil)), needsForecast: true, unsafe: true, refused: true},
+		"room is taken": {to: newQueue("to", 0, maxLength(1)), fed: true, needsForecast: true, unsafe: true, refused: true},
 		"stream":        {to: newQueue("to", 0, streamFor(1)), refused: true}, // each publish can need a chunk
 	} {
 		g, m, to := NewGuard(StopAtLoss, FromClient, browse.Cursor{}), newMessage(), []Queue{c.to}
-		decided, first := g.AdmitImport(to, m, Unexamined)
-		if decided != (c.verdict == Unexamined) {
+		if c.fed {
+			g.ExpectDeadLetters()
+		}
+		decided, first := g.AdmitImport(to, m, forecast.Verdict{})
+		if decided == c.needsForecast {
 			t.Errorf("%s: decided is %t without a forecast", name, decided)
 		}
+		verdict := forecast.Verdict{Examined: true}
+		if c.unsafe {
+			verdict.Unsafe = []forecast.Source{c.to}
+		}
 		if !decided {
-			decided, first = g.AdmitImport(to, m, c.verdict)
+			decided, first = g.AdmitImport(to, m, verdict)
 		}
 		if !decided || (first != nil) != c.refused {
 			t.Errorf("%s: got %t, %v", name, decided, first)
 		}
-		if _, e := g.AdmitImport(to, m, Safe); e != first {
+		if _, e := g.AdmitImport(to, m, forecast.Verdict{Examined: true}); e != first {
 			t.Errorf("%s: the next message gets %v after %v", name, e, first)
 		}
 		m.Release()
