@@ -181,7 +181,7 @@ func (x *ctl) setPolicyVerb(name, short, noun string, put *ops.Op[ops.PolicyChan
 		return x.destroy(put.With(body, x.vhost, a[0]), "%s %s set", noun, printable(a[0]))
 	})
 	set.Flags().IntVar(&priority, "priority", 0, "if several policies match, the highest priority applies")
-	set.Flags().StringVar(&applyTo, "apply-to", "all", "objects that the policy applies to: all, queues or exchanges")
+	set.Flags().StringVar(&applyTo, "apply-to", "all", "objects that the policy applies to: all, queues, classic_queues, quorum_queues, streams or exchanges")
 	set.Flags().StringVar(&semantics, "semantics", "",
 		"rules by which the policy matches queues: rabbitmq or firemq (default: those of the policy that it replaces)")
 	return set
