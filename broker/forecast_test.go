@@ -197,4 +197,3 @@ func TestEveryActionBoundsTheLossOfAnUnknownOrder(t *testing.T) {
 		}
 	}
 }
-
