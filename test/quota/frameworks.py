@@ -33,7 +33,9 @@ def with_celery(role):
         app.worker_main(["--quiet", "worker", "--concurrency=4"])
         return
     results = [celery.chain(first.s(number, DOCUMENT), second.s())() for number in range(CHAINS)]
-    print(sum(result.get() == number for number, result in enumerate(results)), flush=True)
+    follow = 2 * CHAINS < 1000  # Celery looks for a parent among at most 1,000 waiting results
+    values = [result.get(follow_parents=follow) for result in results]
+    print(sum(value == number for number, value in enumerate(values)), flush=True)
 
 
 def with_dramatiq(role):
