@@ -45,6 +45,7 @@ type offsetsTopic struct {
 
 	log       *offsetlog.Log // nil without readers
 	filled    bool
+	logged    map[offsetlog.Key]bool // by commits until it is filled, which must not repeat them
 	readAt    time.Time
 	deletions uint64 // of streams, as of the last read
 	// A reader logs the members of these groups. Doing so at each member's change would take
@@ -92,6 +93,7 @@ func (c *Coordinator) startLog() {
 	t := &c.topic
 	t.log = offsetlog.New(max(t.stored.Reserved, c.hub.broker.Now()*1000))
 	t.filled = false
+	t.logged = map[offsetlog.Key]bool{}
 	t.readAt = time.Now()
 	t.regrouped = map[*group]struct{}{}
 }
@@ -108,6 +110,7 @@ func (c *Coordinator) refreshLog() {
 			c.yield()
 		}
 		t.filled = true
+		t.logged = nil
 	}
 	for g := range t.regrouped {
 		delete(t.regrouped, g)
@@ -125,8 +128,8 @@ func (g *group) refreshLog(fill bool) {
 	for p, o := range g.offsets {
 		if o.void() {
 			g.retireOffset(p)
-		} else if fill {
-			g.logOffset(p, o, g.lastUsed)
+		} else if fill && !g.c.topic.logged[g.logKey(p)] {
+			g.appendOffset(p, o, g.lastUsed)
 		}
 		visited++
 		if visited%offsetsPerLock == 0 {
@@ -149,9 +152,18 @@ func (g *group) logKey(p Partition) offsetlog.Key {
 }
 
 func (g *group) logOffset(p Partition, o *offset, committedAt int64) {
-	if log := g.c.topic.log; log != nil {
-		log.Append(offsetlog.Commit(g.logKey(p), o.streamID, o.next, o.metadata, committedAt), g.c.hub.broker.Now())
+	t := &g.c.topic
+	if t.log == nil {
+		return
 	}
+	if !t.filled {
+		t.logged[g.logKey(p)] = true
+	}
+	g.appendOffset(p, o, committedAt)
+}
+
+func (g *group) appendOffset(p Partition, o *offset, committedAt int64) {
+	g.c.topic.log.Append(offsetlog.Commit(g.logKey(p), o.streamID, o.next, o.metadata, committedAt), g.c.hub.broker.Now())
 }
 
 func (g *group) logTombstone(p Partition) {
@@ -231,5 +243,6 @@ func (c *Coordinator) expireLog() {
 	}
 	c.storeLog(storedLog{Reserved: t.stored.Reserved}) // after a failure, the old record is still valid
 	t.log = nil
+	t.logged = nil
 	t.regrouped = nil
 }

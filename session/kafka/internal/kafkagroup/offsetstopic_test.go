@@ -119,3 +119,14 @@ func TestGroupDeletedWhileTheLogIsFilled(t *testing.T) {
 		s.equal("key of the last record", records[len(records)-1].Key, offsetlog.Key{Group: "g"})
 	})
 }
+
+func TestCommitBeforeTheLogIsFilledAppearsOnce(t *testing.T) {
+	play(t, inMemory, func(s *scene) {
+		s.mu.Lock()
+		s.startLog()
+		s.mu.Unlock()
+		s.commitAs("", -1, 1)
+		m := &monitor{scene: s}
+		m.expect("first read", "[t=1]")
+	})
+}
