@@ -14,7 +14,7 @@ func onSession(f func(context.Context, *amqp10.Session) error) client {
 		if err != nil {
 			return err
 		}
-		options := &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain(user, user)}
+		options := &amqp10.ConnOptions{SASLType: amqp10.SASLTypePlain(n.user(), n.user())}
 		if n.vhost != "" {
 			options.HostName = "vhost:" + n.vhost
 		}

@@ -5,7 +5,9 @@ package qualify
 import (
 	"context"
 	"errors"
+	"iter"
 	"net"
+	"slices"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 )
@@ -35,7 +37,10 @@ func onChannel(f func(context.Context, *amqp.Channel) error) client {
 	}
 }
 
-const paddingHeader = "padding"
+const (
+	paddingHeader = "padding"
+	keyHeader     = "key"
+)
 
 func sendAMQP(ch *amqp.Channel, batch []message) error {
 	for _, m := range batch {
@@ -45,6 +50,13 @@ func sendAMQP(ch *amqp.Channel, batch []message) error {
 		}
 		if m.source.maxDelay > 0 {
 			p.Headers["x-delay"] = m.number * 257 % m.source.maxDelay
+		}
+		if m.source.keyed {
+			p.Headers[keyHeader] = m.key()
+			p.Priority = uint8(m.key() % 5)
+		}
+		if m.source.deduplicated {
+			p.Headers["x-deduplication-header"] = m.number
 		}
 		if err := ch.Publish(loadExchange, m.source.routingKey(), false, false, p); err != nil {
 			return err
@@ -58,11 +70,43 @@ func publishAMQP(s *source) client {
 }
 
 func publishOn(ctx context.Context, ch *amqp.Channel, s *source) error {
+	return publishBatches(ch, batchSize, s.batches(ctx))
+}
+
+// publishTwice sends each batch again before the next one, also after a disconnect. Its queue must
+// drop the duplicates.
+func publishTwice(s *source) client {
+	var last []message
+	return onChannel(func(ctx context.Context, ch *amqp.Channel) error {
+		return publishBatches(ch, batchSize, func(yield func([]message) bool) {
+			s.connect()
+			for range ticks(ctx) {
+				if !yield(last) {
+					return
+				}
+				last = s.batch()
+				if !yield(last) {
+					return
+				}
+			}
+		})
+	})
+}
+
+// publishAtOnce sends all messages before it waits for their confirms.
+func publishAtOnce(messages []message) client {
+	return onChannel(func(_ context.Context, ch *amqp.Channel) error {
+		return publishBatches(ch, len(messages), slices.Values([][]message{messages}))
+	})
+}
+
+// publishBatches waits for the confirms of each batch, which has at most size messages.
+func publishBatches(ch *amqp.Channel, size int, batches iter.Seq[[]message]) error {
 	if err := ch.Confirm(false); err != nil {
 		return err
 	}
-	confirms := ch.NotifyPublish(make(chan amqp.Confirmation, batchSize)) // in the order of the publishes
-	for batch := range s.batches(ctx) {
+	confirms := ch.NotifyPublish(make(chan amqp.Confirmation, size)) // in the order of the publishes
+	for batch := range batches {
 		if err := sendAMQP(ch, batch); err != nil {
 			return err
 		}

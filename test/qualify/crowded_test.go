@@ -21,24 +21,21 @@ var (
 	without     = flag.String("without", "", "with -crowded, leave off these features, separated by commas")
 )
 
-const (
-	crowdedDiskMiB = 900
-	crowdedMemory  = "256MiB"
-)
+const crowdedDiskMiB = 900
 
 // features are what a round turns on or leaves off. Every round has quotas, rates and the trash.
 var features = []string{
 	"quorum", "groups", "priorities", "deduplication", "delivery rate", "early delivery",
 	"ttl", "length limit", "rejects", "delivery limit", "links", "workers", "retry loops",
 	"large headers", "transactions", "stuck consumers", "clients that close", "streams", "bucket",
-	"delays", "imports",
+	"delays", "imports", "kafka acls",
 }
 
 // round is one cycle of the crowded campaign, on new brokers. It belongs to the test's goroutine.
 type round struct {
 	*campaign
-	on        []string // of features
-	trashSize int
+	on                     []string // of features
+	trashSize, memoryLimit int
 
 	quiet    *tenant   // keeps within its limits
 	metered  *tenant   // has a publish rate
@@ -51,7 +48,7 @@ type round struct {
 	freeDisks func()      // nil unless another program has filled the disks
 	scarce    atomic.Bool // from then until the brokers have recovered
 	disksFull bool        // it has left no space at all
-	fills     int
+	shortages int         // of disk space or memory, so far
 	restarts  int
 }
 
@@ -75,7 +72,8 @@ func TestCrowdedAsRoot(t *testing.T) {
 		for _, s := range r.shuffledSteps() {
 			c.note("%s", s.name)
 			s.run(r)
-			evictions += r.checkBounds()
+			r.checkBounds()
+			evictions += r.countEvictions()
 			r.checkIsolation()
 		}
 		r.audit()
@@ -104,8 +102,10 @@ func TestCrowdedAsRoot(t *testing.T) {
 
 func (c *campaign) startRound(cycle int) *round {
 	r := &round{campaign: c, on: c.randomFeatures(), trashSize: pick(c, 8, 32, 128) << 20}
-	c.note("cycle %d on %d nodes, with a trash of %d MiB and %s", cycle, len(c.members), r.trashSize>>20, strings.Join(r.on, ", "))
-	c.flags = []string{"--memory-limit", crowdedMemory, "--trash-size", fmt.Sprint(r.trashSize), "--trash-queue-size", "1MiB"}
+	r.memoryLimit = pick(c, 128, 256) << 20
+	c.note("cycle %d on %d nodes, with %d MiB of memory, a trash of %d MiB and %s",
+		cycle, len(c.members), r.memoryLimit>>20, r.trashSize>>20, strings.Join(r.on, ", "))
+	c.flags = []string{"--memory-limit", fmt.Sprint(r.memoryLimit), "--trash-size", fmt.Sprint(r.trashSize), "--trash-queue-size", "1MiB"}
 	if c.bucket != nil {
 		c.discard(c.bucket)
 	}
@@ -182,6 +182,7 @@ func (r *round) audit() {
 	for _, t := range r.tenants() {
 		t.consumers.stop(r)
 	}
+	r.checkDiskUse()
 	for _, n := range r.members {
 		must.Succeed(r, brokertest.CheckLog(n.log()))
 	}

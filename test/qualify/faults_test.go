@@ -313,17 +313,8 @@ func transferLeadership(c *campaign, entry *node) func() {
 }
 
 func drain(c *campaign, n *node) func() {
-	upgradeTool := func(command string) {
-		c.await(command+" succeeds", func() error {
-			result := brokertest.Run(c, "", []string{"FIREMQ_DATA=" + n.Options.Data}, "rabbitmq-upgrade", command)
-			if result.Code != 0 {
-				return fmt.Errorf("exit status %d: %s", result.Code, result.Stderr)
-			}
-			return nil
-		})
-	}
-	upgradeTool("drain")
-	return func() { upgradeTool("revive") }
+	c.rabbitTool(n, "rabbitmq-upgrade", "drain")
+	return func() { c.rabbitTool(n, "rabbitmq-upgrade", "revive") }
 }
 
 // backUp restores a backup on another host, which must have all that was confirmed before it began.

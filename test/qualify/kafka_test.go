@@ -19,7 +19,7 @@ func kafkaOptions(ctx context.Context, n *node, more ...kgo.Opt) []kgo.Opt {
 		seeds = append(seeds, host.Addr("kafka"))
 	}
 	return slices.Concat([]kgo.Opt{
-		kgo.WithContext(ctx), kgo.SeedBrokers(seeds...), kgo.SASL(plain.Auth{User: user, Pass: user}.AsMechanism()),
+		kgo.WithContext(ctx), kgo.SeedBrokers(seeds...), kgo.SASL(plain.Auth{User: n.user(), Pass: n.user()}.AsMechanism()),
 		kgo.RetryBackoffFn(func(int) time.Duration { return pace }), kgo.MetadataMinAge(pace),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),

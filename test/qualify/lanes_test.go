@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -53,7 +54,8 @@ func (t *tenant) startLane(l *lane, publisher func(*source) client) {
 func (t *tenant) startRandomLane() {
 	l := t.newLaneWithoutConsumer(t.uses("transactions") && t.rng.IntN(2) == 0)
 	var consumer client
-	switch args := l.randomArguments(); {
+	args := l.randomArguments()
+	switch {
 	case t.uses("workers"):
 		l.source.padding = strings.Repeat("x", maxPadding)
 		l.sink.contract = anyOrder
@@ -64,6 +66,9 @@ func (t *tenant) startRandomLane() {
 	default:
 		l.declare(l.entry, args)
 		consumer = pick(t.campaign, consumeAMQP, consumeAMQP10, consumeFMQ1, consumeSTOMP)(l.entry, l.sink)
+		if args["x-group-by"] != nil {
+			t.consumers.run(l.name+", second", t.nodes, consumeAMQP(l.entry, l.sink))
+		}
 	}
 	if t.uses("early delivery") && supportsEarlyDelivery(t.campaign) {
 		l.sink.allowEarly()
@@ -76,13 +81,11 @@ func (t *tenant) startRandomLane() {
 	if t.uses("stuck consumers") {
 		t.load.publishers.run("stuck consumer of "+l.name, t.nodes, holdDeliveries(l.entry))
 	}
-	for _, i := range t.rng.Perm(len(stages)) {
-		if t.uses(stages[i].feature) && t.rng.IntN(2) == 0 {
-			to := l.entry
-			l.entry = t.newName(l.name)
-			t.note("  %s leads to %s by %s", l.entry, to, stages[i].feature)
-			stages[i].declare(l, to)
-		}
+	l.addStages(stages)
+	// A queue accepts every dead letter, so only the first can drop duplicates.
+	l.source.deduplicated = args["x-message-deduplication"] == true && l.entry == l.name && !l.source.transactional
+	if l.source.deduplicated && l.sink.early {
+		l.sink.contract = anyOrder // a crash can undo a delivery and its key
 	}
 	t.consumers.run(l.name, t.nodes, consumer)
 
@@ -95,6 +98,21 @@ func (t *tenant) startRandomLane() {
 	t.startLane(l, l.randomPublisher())
 }
 
+func (l *lane) addStages(choices []stage) {
+	for _, i := range l.rng.Perm(len(choices)) {
+		if l.uses(choices[i].feature) && l.rng.IntN(2) == 0 {
+			l.addStage(choices[i])
+		}
+	}
+}
+
+func (l *lane) addStage(s stage) {
+	to := l.entry
+	l.entry = l.newName(l.name)
+	l.note("  %s leads to %s by %s", l.entry, to, s.feature)
+	s.declare(l, to)
+}
+
 func supportsEarlyDelivery(c *campaign) bool {
 	return strings.Contains(brokertest.Run(c, "", nil, "--help").Stdout, "--deliver-early")
 }
@@ -103,7 +121,9 @@ func (l *lane) randomPublisher() func(*source) client {
 	switch {
 	case l.source.transactional:
 		return transactAMQP
-	case l.source.padding != "" || l.source.maxDelay > 0:
+	case l.source.deduplicated:
+		return publishTwice
+	case l.source.padding != "" || l.source.maxDelay > 0 || l.source.keyed:
 		return publishAMQP
 	}
 	mqtt := func(s *source) client { return publishMQTT(s, false) }
@@ -115,13 +135,19 @@ func (l *lane) randomArguments() arguments {
 	args := l.randomType()
 	switch {
 	case l.uses("groups"):
-		args["x-group-by"] = "routing-key"
-		args["x-group-concurrency"] = 50
-	case l.uses("priorities") && args["x-queue-type"] == nil:
-		args["x-max-priority"] = 5
+		args["x-group-by"] = pick(l.campaign, "routing-key", "header:"+keyHeader)
+		l.source.keyed = args["x-group-by"] != "routing-key"
+		l.sink.contract = firstInOrder // also behind a stuck consumer
+	case l.uses("priorities"):
+		l.source.keyed = true
+		if args["x-queue-type"] == nil {
+			args["x-max-priority"] = 5
+		}
 	}
+	l.sink.perKey = l.source.keyed
 	if l.uses("deduplication") {
 		args["x-message-deduplication"] = true
+		args["x-cache-size"] = 2000
 	}
 	if l.uses("delivery rate") {
 		args["x-delivery-rate"] = 500
@@ -143,11 +169,15 @@ func deadLettersTo(queue string, args arguments) arguments {
 	return args
 }
 
-// stages extend a lane at its start. Each declares l.entry, which forwards every message to the given queue.
-var stages = []struct {
+// stage extends a lane at its start. It declares l.entry, which forwards every message to the given queue.
+type stage struct {
 	feature string
 	declare func(l *lane, to string)
-}{
+}
+
+var stages = slices.Concat(orderedStages, unorderedStages)
+
+var orderedStages = []stage{
 	{"ttl", func(l *lane, to string) {
 		args := deadLettersTo(to, l.randomType())
 		args["x-message-ttl"] = pick(l.campaign, 0, 200, 3000)
@@ -159,6 +189,9 @@ var stages = []struct {
 		args["x-message-ttl"] = 3000 // for the last messages
 		l.declare(l.entry, args)
 	}},
+}
+
+var unorderedStages = []stage{
 	{"rejects", func(l *lane, to string) {
 		l.declare(l.entry, deadLettersTo(to, l.randomType()))
 		l.sink.contract = anyOrder // the rejects of two connections overlap

@@ -36,6 +36,8 @@ type source struct {
 	transactional bool
 	padding       string // a header of its messages over AMQP 0-9-1
 	maxDelay      int    // in ms, likewise
+	keyed         bool   // likewise, they have their key as a header, and a priority that follows from it
+	deduplicated  bool   // likewise, they have their number as a header
 
 	// Guarded by ledger.mu.
 	fates       []fate // by number
@@ -77,6 +79,8 @@ const (
 	exactlyOnce
 	// latestValue needs only the newest message of each key.
 	latestValue
+	// denied allows no message, because the reader lacks the permission.
+	denied
 )
 
 // sink is what one reader has received.
@@ -84,6 +88,7 @@ type sink struct {
 	ledger     *ledger
 	name       string
 	contract   contract
+	perKey     bool // the contract's order holds only among the messages of one key
 	downstream bool // its queue is outside the cluster, so a restore does not affect it
 	// splitAt is set for the reader of a recovered node. Its log can end with entries that were not
 	// committed, and that the cluster has replaced.
@@ -99,7 +104,7 @@ type sink struct {
 
 type receipts struct {
 	seen    []bool        // by number
-	highest int           // of the messages whose order counts; -1 at first
+	highest [keyCount]int // of the messages whose order counts; by key if the sink is perKey
 	late    map[int]int   // numbers that arrived after a higher one, with that number
 	latest  [keyCount]int // the last number of each key, plus 1
 
@@ -127,7 +132,7 @@ func (l *ledger) newSink(name string, c contract, sources ...*source) *sink {
 	defer l.mu.Unlock()
 	s := &sink{ledger: l, name: name, contract: c, received: map[*source]*receipts{}}
 	for _, from := range sources {
-		s.received[from] = &receipts{highest: -1, late: map[int]int{}}
+		s.received[from] = &receipts{late: map[int]int{}}
 	}
 	l.sinks = append(l.sinks, s)
 	return s
@@ -149,6 +154,13 @@ func (s *sink) allowEarly() {
 	s.ledger.mu.Lock()
 	defer s.ledger.mu.Unlock()
 	s.early = true
+}
+
+// allowAnyOrder precedes an action that puts messages behind later ones.
+func (s *sink) allowAnyOrder() {
+	s.ledger.mu.Lock()
+	defer s.ledger.mu.Unlock()
+	s.contract = anyOrder
 }
 
 // excuse allows the loss of more messages, of any numbers.
@@ -187,6 +199,14 @@ func (s *source) batch() (batch []message) {
 		s.fates = append(s.fates, fate{connection: s.connections, sentAt: s.ledger.clock})
 	}
 	return batch
+}
+
+// take returns at least count next messages.
+func (s *source) take(count int) (messages []message) {
+	for len(messages) < count {
+		messages = append(messages, s.batch()...)
+	}
+	return messages
 }
 
 // confirm records that the broker has taken responsibility for the messages.
@@ -276,6 +296,8 @@ func (s *sink) identify(body []byte) (m message, ok bool) {
 	fmt.Sscan(string(body[:min(len(body), 64)]), &cycle, &name, &m.number)
 	m.source = s.ledger.sources[name]
 	switch {
+	case s.contract == denied:
+		s.ledger.violateLocked("access: %s received %.60q", s.name, body)
 	case s.received[m.source] == nil || m.number < 0 || m.number >= len(m.source.fates) || !bytes.Equal(body, m.body()):
 		s.ledger.violateLocked("invented message: %s received %d bytes, %.60q", s.name, len(body), body)
 	case m.rolledBack():
@@ -314,16 +336,20 @@ func (s *sink) receive(m message, redelivered bool) {
 		fates[m.number].committed = true
 	}
 
+	highest := &r.highest[0]
+	if s.perKey {
+		highest = &r.highest[m.key()]
+	}
 	switch {
 	case s.contract == anyOrder || s.contract == latestValue:
 	case s.contract == flagged && redelivered:
 	case duplicate && s.contract == firstInOrder:
 	case duplicate:
 		s.ledger.violateLocked("duplicate: %s received %v again, not as a redelivery", s.name, m)
-	case m.number < r.highest:
-		r.late[m.number] = r.highest
+	case m.number < *highest:
+		r.late[m.number] = *highest
 	default:
-		r.highest = m.number
+		*highest = m.number
 	}
 }
 

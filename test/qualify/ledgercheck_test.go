@@ -28,7 +28,17 @@ func TestLedgerFindsViolations(t *testing.T) {
 	}{
 		"confirmed and missing":   {anyOrder, func(f fixture) { confirm(f.plain[0]) }, "loss"},
 		"unconfirmed and missing": {exactlyOnce, func(f fixture) { deliver(f.sink, f.plain[1]) }, ""},
-		"only in another queue":   {anyOrder, func(f fixture) { deliver(f.other, f.plain[0]) }, "atomicity"},
+		"denied":                  {denied, func(f fixture) { deliver(f.sink, f.plain[0]) }, "access"},
+		"keys overtake each other": {firstInOrder, func(f fixture) {
+			f.sink.perKey = true
+			deliver(f.sink, f.plain[1], f.plain[0])
+		}, ""},
+		"late within its key": {firstInOrder, func(f fixture) {
+			f.sink.perKey = true
+			confirm(f.plain[0])
+			deliver(f.sink, f.plain[keyCount], f.plain[0])
+		}, "order"},
+		"only in another queue": {anyOrder, func(f fixture) { deliver(f.other, f.plain[0]) }, "atomicity"},
 		"undone early delivery": {anyOrder, func(f fixture) {
 			f.other.allowEarly()
 			deliver(f.other, f.plain[0])

@@ -5,8 +5,8 @@ package qualify
 import (
 	"errors"
 	"fmt"
-	"regexp"
 	"strconv"
+	"strings"
 )
 
 // levels is what an idle broker holds, by resource.
@@ -32,20 +32,31 @@ var levelMetrics = map[string]struct {
 	"MiB of resident size": {"rabbitmq_process_resident_memory_bytes", 1 << 20},
 }
 
-func (n *node) levels() (levels, error) {
+// metrics has the values of a node's series, by their names with the labels.
+type metrics map[string]float64
+
+func (n *node) metrics() (metrics, error) {
 	text, err := n.api().Try("GET", "/metrics", nil)
+	result := metrics{}
+	for line := range strings.Lines(text) {
+		end := strings.LastIndex(line, " ")
+		if value, err := strconv.ParseFloat(strings.TrimSpace(line[end+1:]), 64); err == nil && end > 0 {
+			result[line[:end]] = value
+		}
+	}
+	return result, err
+}
+
+func (n *node) levels() (levels, error) {
+	values, err := n.metrics()
 	if err != nil {
 		return nil, err
 	}
 	result := levels{"MiB of disk": int(n.disk.Used(n.c) >> 20)}
 	for resource, metric := range levelMetrics {
-		match := regexp.MustCompile(`(?m)^` + metric.name + ` (\S+)$`).FindStringSubmatch(text)
-		if match == nil {
+		value, ok := values[metric.name]
+		if !ok {
 			return nil, fmt.Errorf("%s has no metric %s", n.Name, metric.name)
-		}
-		value, err := strconv.ParseFloat(match[1], 64)
-		if err != nil {
-			return nil, err
 		}
 		result[resource] = int(value / metric.unit)
 	}

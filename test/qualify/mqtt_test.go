@@ -52,10 +52,10 @@ func (s mqttSession) use(f func(ctx context.Context, c *paho.Client, resumed boo
 		})
 		connect := &paho.Connect{
 			ClientID: s.id, CleanStart: !s.persistent, KeepAlive: 600,
-			UsernameFlag: true, Username: user, PasswordFlag: true, Password: []byte(user),
+			UsernameFlag: true, Username: n.user(), PasswordFlag: true, Password: []byte(n.user()),
 		}
 		if n.vhost != "" {
-			connect.Username = n.vhost + ":" + user
+			connect.Username = n.vhost + ":" + n.user()
 		}
 		if s.persistent {
 			connect.Properties = &paho.ConnectProperties{SessionExpiryInterval: new(uint32(3600))}

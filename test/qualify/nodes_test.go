@@ -3,6 +3,7 @@
 package qualify
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
@@ -32,6 +33,7 @@ type node struct {
 	up      bool   // the campaign expects the process to run
 	earlier string // the output of the processes before the latest
 	vhost   string // of its clients; empty for the default; see inVHost
+	guest   string // the user of its clients, if not the default; see as
 }
 
 // inVHost returns a copy of the node for clients of another vhost. The campaign does not control it.
@@ -41,6 +43,13 @@ func (n *node) inVHost(name string) *node {
 	}
 	return &node{Broker: n.Broker, c: n.c, vhost: name}
 }
+
+// as returns a copy of the node for the clients of another user, whose password is its name.
+func (n *node) as(guest string) *node {
+	return &node{Broker: n.Broker, c: n.c, vhost: n.vhost, guest: guest}
+}
+
+func (n *node) user() string { return cmp.Or(n.guest, user) }
 
 // createHosts prepares three members, a spare host for membership changes, and the standalone brokers.
 func (c *campaign) createHosts(binary string, diskMiB int) {
@@ -111,7 +120,7 @@ func (n *node) peerAddress() string { return fmt.Sprint(n.Name, domain, ":", pee
 
 // url returns the URL of a listener, with the login.
 func (n *node) url(scheme, flag string) string {
-	return strings.TrimSuffix(scheme+"://"+user+":"+user+"@"+n.Addr(flag)+"/"+n.vhost, "/")
+	return strings.TrimSuffix(scheme+"://"+n.user()+":"+n.user()+"@"+n.Addr(flag)+"/"+n.vhost, "/")
 }
 
 func (n *node) api() brokertest.API {
@@ -168,8 +177,19 @@ func (n *node) log() string {
 // firemq runs a command until it succeeds, because a busy machine can cause an election at any time.
 func (c *campaign) firemq(args ...string) {
 	c.Helper()
+	c.runUntilSuccess(nil, args)
+}
+
+// rabbitTool is firemq for one of RabbitMQ's tools, which uses the node's admin socket.
+func (c *campaign) rabbitTool(n *node, args ...string) {
+	c.Helper()
+	c.runUntilSuccess([]string{"FIREMQ_DATA=" + n.Options.Data}, args)
+}
+
+func (c *campaign) runUntilSuccess(env, args []string) {
+	c.Helper()
 	c.await("firemq "+strings.Join(args, " ")+" succeeds", func() error {
-		result := brokertest.Run(c, "", nil, args...)
+		result := brokertest.Run(c, "", env, args...)
 		if result.Code != 0 {
 			return fmt.Errorf("exit status %d: %s", result.Code, result.Stderr)
 		}

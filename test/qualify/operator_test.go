@@ -3,7 +3,6 @@
 package qualify
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,9 +11,8 @@ import (
 	"strconv"
 	"strings"
 
-	amqp "github.com/rabbitmq/amqp091-go"
-
 	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/quota"
 	"github.com/firemq/firemq/mgmt/api"
 	"github.com/firemq/firemq/test/internal/brokertest"
 )
@@ -23,11 +21,12 @@ import (
 type archive struct {
 	*tenant
 	queue string
+	args  arguments
 	sink  *sink
 
-	removed int
-	undo    []string // the arguments of the command that the removal has printed; nil if it printed none
-	fills   int      // of the round, at the removal
+	removed   int
+	undo      []string // the arguments of the command that the removal has printed; nil if it printed none
+	shortages int      // of the round, at the removal
 }
 
 // removals return the arguments of a command that removes messages from a queue with some length.
@@ -52,7 +51,7 @@ func (r *round) removeMessages() {
 	if r.rng.IntN(3) == 0 {
 		t, size = r.quiet, r.trashSize/32 // within its share
 	}
-	a := &archive{tenant: t, queue: r.freeArchiveName(), fills: r.fills}
+	a := &archive{tenant: t, queue: r.freeArchiveName(), shortages: r.shortages}
 	length := a.fill(min(size, 100<<20))
 	command := pick(r.campaign, removals...)(a.queue, length)
 	r.note("  %v with %d messages in %s", command, length, t.name)
@@ -80,13 +79,21 @@ func (r *round) removeMessages() {
 	if a.removed > preview.Lost {
 		r.Fatalf("report: %v has removed %d messages, and its preview said %d", command, a.removed, preview.Lost)
 	}
-	if match := undoLine.FindStringSubmatch(result.Stderr); match != nil {
-		a.undo = strings.Fields(match[1])
-		if i := slices.Index(a.undo, "--url"); i >= 0 { // ctl adds its own, with the login
-			a.undo = slices.Delete(a.undo, i, i+2)
-		}
-	}
+	a.undo = undoCommand(result)
 	r.archives = append(r.archives, a)
+}
+
+// undoCommand returns the arguments of the undo command that a removal has printed, if any.
+func undoCommand(removal brokertest.Result) []string {
+	match := undoLine.FindStringSubmatch(removal.Stderr)
+	if match == nil {
+		return nil
+	}
+	args := strings.Fields(match[1])
+	if i := slices.Index(args, "--url"); i >= 0 { // ctl adds its own, with the login
+		args = slices.Delete(args, i, i+2)
+	}
+	return args
 }
 
 // freeArchiveName reuses the names of earlier archives, whose entries can still be in the trash.
@@ -99,73 +106,20 @@ func (r *round) freeArchiveName() string {
 	}
 }
 
-func (a *archive) run(args ...string) brokertest.Result {
-	return brokertest.Run(a, "", nil, a.ctl(args...)...)
-}
-
-func (a *archive) mustRun(args ...string) brokertest.Result {
-	a.Helper()
-	result := a.run(args...)
-	if result.Code != 0 {
-		a.Fatalf("%v: exit status %d: %s", args, result.Code, result.Stderr)
-	}
-	return result
-}
-
 // fill publishes about size bytes, and returns the number of messages.
 func (a *archive) fill(size int) int {
 	s := a.load.newSource(a.newName("archived"), false)
 	s.padding = strings.Repeat("x", min(maxPadding, size/100))
 	a.sink = a.load.newSink(s.name+" in "+a.queue, anyOrder, s)
-	a.declare(a.queue, nil)
+	a.declare(a.queue, a.args)
 	a.bind(loadExchange, a.queue, s.routingKey())
-	var messages []message
-	for len(messages)*(len(s.padding)+1000) < size {
-		messages = append(messages, s.batch()...)
-	}
-	ctx, cancel := context.WithTimeout(a.Context(), *patience)
-	defer cancel()
-	err := onChannel(func(_ context.Context, ch *amqp.Channel) error {
-		if err := ch.Confirm(false); err != nil {
-			return err
-		}
-		confirms := ch.NotifyPublish(make(chan amqp.Confirmation, len(messages)))
-		if err := sendAMQP(ch, messages); err != nil {
-			return err
-		}
-		for range messages {
-			if !(<-confirms).Ack {
-				return errors.New("a confirm is missing")
-			}
-		}
-		return nil
-	})(ctx, pick(a.campaign, a.nodes...))
-	if err != nil {
-		a.Fatalf("isolation: the vhost %s is within its limit, but cannot publish: %v", a.name, err)
-	}
-	confirm(messages...)
+	messages := s.take(size/(len(s.padding)+1000) + 1)
+	a.publishWithinLimit(messages)
 	return len(messages)
 }
 
 func (a *archive) length() int { return a.lengthOf(a.queue) }
 
-// lengthOf is 0 for a deleted queue.
-func (a *archive) lengthOf(queue string) int {
-	var queues []struct {
-		Name     string
-		Messages int
-	}
-	a.await("the queues are listed", func() error { return a.healthy().api().TryGet(a.path("queues", ""), &queues) })
-	for _, q := range queues {
-		if q.Name == queue {
-			return q.Messages
-		}
-	}
-	return 0
-}
-
-// undo runs the undo command of a removal, and follows its advice. Each message must return, unless the
-// command fails and counts it as lost.
 func (r *round) undo() {
 	if len(r.archives) == 0 {
 		return
@@ -173,6 +127,13 @@ func (r *round) undo() {
 	i := r.rng.IntN(len(r.archives))
 	a := r.archives[i]
 	r.archives = slices.Delete(r.archives, i, i+1)
+	a.undoAndRead()
+}
+
+// undoAndRead runs the undo command, and follows its advice. Each message must return, unless the
+// command fails and counts it as lost.
+func (a *archive) undoAndRead() {
+	r := a.round
 	r.healthy().call("DELETE", a.path("policies", a.queue), nil)
 	before := a.length()
 	kept, lost := 0, a.removed
@@ -188,11 +149,11 @@ func (r *round) undo() {
 	if restored < kept {
 		r.Errorf("loss: %v has restored only %d of the %d messages that the trash had", a.undo, restored, kept)
 	}
-	if lost > 0 && a.tenant == r.quiet && a.fills == r.fills {
+	if lost > 0 && a.tenant == r.quiet && a.shortages == r.shortages {
 		r.Errorf("isolation: the quiet vhost has lost %d messages from its share of the trash", lost)
 	}
 	a.sink.excuse(a.removed - restored)
-	a.declare(a.queue, nil)
+	a.declare(a.queue, a.args)
 	r.load.readAll(nil, a.nodes, []reader{{a.sink, consumeAMQP(a.queue, a.sink)}})
 	r.healthy().call("DELETE", a.path("queues", a.queue), nil)
 }
@@ -202,9 +163,7 @@ func (a *archive) restore() (lost int) {
 	a.await("the undo succeeds or reports a loss", func() error {
 		result := a.run(a.undo...)
 		a.note("  %v: status %d: %s", a.undo, result.Code, strings.TrimSpace(result.Stdout+result.Stderr))
-		if match := lostInUndo.FindStringSubmatch(result.Stderr); match != nil {
-			lost = must.Get(strconv.Atoi(match[1]))(a)
-		}
+		lost = max(lost, a.reportedLoss(result))
 		if result.Code == 0 || lost > 0 && a.countInTrash() == 0 {
 			return nil
 		}
@@ -212,6 +171,13 @@ func (a *archive) restore() (lost int) {
 		return errors.New(result.Stderr)
 	})
 	return lost
+}
+
+func (a *archive) reportedLoss(undo brokertest.Result) int {
+	if match := lostInUndo.FindStringSubmatch(undo.Stderr); match != nil {
+		return must.Get(strconv.Atoi(match[1]))(a)
+	}
+	return 0
 }
 
 // countInTrash returns the number of messages that the undo command selects.
@@ -228,30 +194,21 @@ func (a *archive) countSelected(args ...string) (messages int) {
 	return messages
 }
 
-// trespass lets a user who may only use a queue of its own try each way to the messages of the others.
-func (r *round) trespass() {
-	const guest = "visitor"
-	t, queue := r.archival, "drops"
-	if len(r.archives) > 0 && r.rng.IntN(2) == 0 {
-		a := pick(r.campaign, r.archives...)
-		t, queue = a.tenant, a.queue
+// deleteVHost undoes the deletion of a vhost after a fault.
+func (r *round) deleteVHost() {
+	r.releaseDisks() // an alarm would block the filling
+	a := &archive{tenant: r.newTenant("temporary", quota.MaxBytes, 64<<20), queue: r.newName("archive")}
+	a.removed = a.fill(r.trashSize * pick(r.campaign, 1, 4) / 10)
+	a.undo = undoCommand(a.mustRun("delete-vhost", a.name))
+	r.injectFault()
+	r.healthy()
+	result := a.run(a.undo...)
+	r.note("  %v: status %d: %s", a.undo, result.Code, strings.TrimSpace(result.Stdout+result.Stderr))
+	lost := a.reportedLoss(result)
+	if restored := a.length(); restored != a.removed-lost || (result.Code == 0) != (lost == 0) {
+		r.Fatalf("report: %v has restored %d of %d messages, and reported %d as lost", a.undo, restored, a.removed, lost)
 	}
-	own := "^" + guest + "$"
-	r.healthy().call("PUT", "/api/users/"+guest, arguments{"password": guest, "tags": "management"})
-	t.put("permissions", guest, arguments{"configure": own, "write": own, "read": own})
-	t.declare(guest, nil)
-	for _, command := range [][]string{
-		{"browse", queue}, {"get", queue}, {"trash", "browse", queue}, {"trash", "restore", queue, "--to", guest},
-		{"copy", queue, guest, "--all"}, {"move", queue, guest, "--all"}, {"browse", guest},
-	} {
-		args := slices.Concat([]string{"ctl"}, command,
-			[]string{"--vhost", t.name, "--url", "http://" + r.members[0].Addr("http"), "--user", guest, "--pass", guest})
-		result := brokertest.Run(r, "", nil, args...)
-		if result.Code == 2 {
-			r.Fatalf("%v is not a valid command: %s", command, result.Stderr)
-		}
-		if strings.Contains(result.Stdout, paddingHeader) {
-			r.Fatalf("access: %v shows a message to a user who may not read %s", command, queue)
-		}
-	}
+	a.sink.excuse(lost)
+	r.load.readAll(nil, a.nodes, []reader{{a.sink, consumeAMQP(a.queue, a.sink)}})
+	a.mustRun("delete-vhost", a.name)
 }

@@ -46,7 +46,7 @@ func (l *ledger) rewind(to savepoint, derived string) {
 		for _, r := range s.received {
 			switch s.contract {
 			case exactlyOnce: // the reader must find everything again
-				*r = receipts{highest: -1, late: map[int]int{}}
+				*r = receipts{late: map[int]int{}}
 			case flagged:
 				saved := to.received[r]
 				r.highest = saved.highest

@@ -28,7 +28,13 @@ var steps = []step{
 	{"the operator moves or imports messages", 2, (*round).transferMessages},
 	{"the operator changes a limit", 1, (*round).changeLimit},
 	{"the operator closes the connections", 1, (*round).closeConnections},
+	{"the operator deletes a vhost, and restores it", 1, (*round).deleteVHost},
+	{"the operator follows the advice of diagnose", 2, (*round).followAdvice},
+	{"a rule removes messages", 2, (*round).removeByRule},
+	{"a burst passes through dead-letter queues", 1, (*round).burst},
 	{"a user with few permissions", 1, (*round).trespass},
+	{"a user with a Kafka Deny", 1, (*round).trespassOnTopic},
+	{"the memory limit falls below the usage", 1, (*round).lowerMemoryLimit},
 	{"a client closes as soon as it has sent", 2, (*round).publishAndClose},
 	{"the consumers of a vhost stop", 1, (*round).stopConsumers},
 	{"another program fills the disks", 1, func(r *round) { r.fillDisks(0) }},
@@ -74,8 +80,7 @@ func (r *round) injectFault() {
 func (r *round) fillDisks(freeMiB int64) {
 	r.releaseDisks()
 	r.note("  %d MiB are free", freeMiB)
-	r.scarce.Store(true)
-	r.fills++
+	r.beginScarcity()
 	r.disksFull = freeMiB == 0
 	var releases []func()
 	for _, n := range r.members {
@@ -83,12 +88,7 @@ func (r *round) fillDisks(freeMiB int64) {
 	}
 	r.freeDisks = sequence(releases...)
 	if r.disksFull {
-		r.await("the disk alarm is raised", func() error {
-			if status, _ := r.healthy().api().Request("GET", "/api/health/checks/alarms", nil); status != 503 {
-				return fmt.Errorf("the health check has the status %d", status)
-			}
-			return nil
-		})
+		r.awaitAlarm()
 	}
 	r.hold(longestFault)
 }
@@ -98,10 +98,29 @@ func (r *round) releaseDisks() {
 		r.note("  the disks are freed")
 		r.freeDisks()
 		r.freeDisks, r.disksFull = nil, false
-		r.healthy().call("GET", "/api/health/checks/alarms", nil)
-		r.checkIsolation()
-		r.scarce.Store(false)
+		r.endScarcity()
 	}
+}
+
+// beginScarcity precedes a shortage that no vhost has caused, and that may therefore affect all.
+func (r *round) beginScarcity() {
+	r.scarce.Store(true)
+	r.shortages++
+}
+
+func (r *round) awaitAlarm() {
+	r.await("an alarm is raised", func() error {
+		if status, _ := r.healthy().api().Request("GET", "/api/health/checks/alarms", nil); status != 503 {
+			return fmt.Errorf("the health check has the status %d", status)
+		}
+		return nil
+	})
+}
+
+func (r *round) endScarcity() {
+	r.healthy().call("GET", "/api/health/checks/alarms", nil)
+	r.checkIsolation()
+	r.scarce.Store(false)
 }
 
 func (r *round) changeLimit() {
@@ -131,8 +150,38 @@ func (r *round) stopConsumers() {
 		}
 		return errors.Join(err, fmt.Errorf("its limits are %v", usage.Limits))
 	})
+	r.await("report: diagnose names the full vhost", func() error { return t.expectFinding("vhost-limit-reached") })
 	t.resumeConsumers()
 	t.consumers.run(filler.name, t.nodes, consumeAMQP(filler.entry, filler.sink))
+}
+
+// burst sends more than the broker's timers and publishers can dead-letter at one time.
+func (r *round) burst() {
+	r.releaseDisks()
+	l := r.archival.newLane()
+	for range 1 + r.rng.IntN(2) {
+		if s := pick(r.campaign, orderedStages...); r.has(s.feature) {
+			l.addStage(s)
+		}
+	}
+	l.bind(loadExchange, l.entry, l.source.routingKey())
+	l.publishWithinLimit(l.source.take(pick(r.campaign, 2000, 6000, 12000)))
+	r.load.readAll(nil, nil, nil, l.sink)
+}
+
+// lowerMemoryLimit raises the memory alarm on one node for a while, and so shrinks the trash's index.
+func (r *round) lowerMemoryLimit() {
+	r.releaseDisks()
+	n := r.healthy()
+	setLimit := func(limit string) {
+		r.rabbitTool(n, "rabbitmqctl", "set_vm_memory_high_watermark", "absolute", limit)
+	}
+	r.beginScarcity()
+	setLimit("8MiB")
+	r.awaitAlarm()
+	r.hold(longestFault)
+	setLimit(fmt.Sprint(r.memoryLimit))
+	r.endScarcity()
 }
 
 // publishAndClose sends more than the vhost's rate allows, without confirms. No fault follows until all
@@ -144,10 +193,7 @@ func (r *round) publishAndClose() {
 	r.releaseDisks()
 	l := r.metered.newLane()
 	l.bind(loadExchange, l.entry, l.source.routingKey())
-	var messages []message
-	for range 100 {
-		messages = append(messages, l.source.batch()...)
-	}
+	messages := l.source.take(400)
 	overMQTT := mqttSession{id: l.name, pinger: noPings{}}.use(func(ctx context.Context, c *paho.Client, _ bool) error {
 		for _, m := range messages {
 			if _, err := c.Publish(ctx, &paho.Publish{Topic: "load/" + l.name, Payload: m.body()}); err != nil {

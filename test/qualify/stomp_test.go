@@ -17,7 +17,7 @@ func onSTOMP(f func(context.Context, *stomp.Conn) error) client {
 		if err != nil {
 			return err
 		}
-		conn, err := stomp.Connect(socket, stomp.ConnOpt.Login(user, user), stomp.ConnOpt.Host(cmp.Or(n.vhost, "/")),
+		conn, err := stomp.Connect(socket, stomp.ConnOpt.Login(n.user(), n.user()), stomp.ConnOpt.Host(cmp.Or(n.vhost, "/")),
 			stomp.ConnOpt.HeartBeat(0, 0), stomp.ConnOpt.Logger(silent{}),
 			// The library misses a disconnect that coincides with a request for a receipt.
 			stomp.ConnOpt.RcvReceiptTimeout(5*time.Second),

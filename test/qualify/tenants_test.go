@@ -4,16 +4,14 @@ package qualify
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/url"
-	"regexp"
-	"strconv"
 	"sync/atomic"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
 	"github.com/firemq/firemq/internal/quota"
+	"github.com/firemq/firemq/test/internal/brokertest"
 )
 
 // tenant is a vhost of the crowded campaign, with its clients.
@@ -27,6 +25,7 @@ type tenant struct {
 	poisoned atomic.Bool // its retrying consumers reject some messages again and again
 	// maxBytes is its highest limit so far, and changes counts how often that was set.
 	maxBytes, changes int
+	restoredBytes     int // an upper bound; a restore can exceed the limit
 }
 
 func (r *round) startTenants() {
@@ -90,6 +89,44 @@ func (t *tenant) ctl(args ...string) []string {
 	return append(append([]string{"ctl"}, args...), "--vhost", t.name, "--url", entry.url("http", "http"))
 }
 
+func (t *tenant) run(args ...string) brokertest.Result {
+	return brokertest.Run(t, "", nil, t.ctl(args...)...)
+}
+
+func (t *tenant) mustRun(args ...string) brokertest.Result {
+	t.Helper()
+	result := t.run(args...)
+	if result.Code != 0 {
+		t.Fatalf("%v: exit status %d: %s", args, result.Code, result.Stderr)
+	}
+	return result
+}
+
+// lengthOf is 0 for a deleted queue.
+func (t *tenant) lengthOf(queue string) int {
+	var queues []struct {
+		Name     string
+		Messages int
+	}
+	t.await("the queues are listed", func() error { return t.healthy().api().TryGet(t.path("queues", ""), &queues) })
+	for _, q := range queues {
+		if q.Name == queue {
+			return q.Messages
+		}
+	}
+	return 0
+}
+
+// publishWithinLimit needs a vhost with room for the messages, and no alarm.
+func (t *tenant) publishWithinLimit(messages []message) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), *patience)
+	defer cancel()
+	if err := publishAtOnce(messages)(ctx, pick(t.campaign, t.nodes...)); err != nil {
+		t.Fatalf("isolation: the vhost %s is within its limit, but cannot publish: %v", t.name, err)
+	}
+}
+
 func (t *tenant) setLimit(name string, value int) {
 	t.firemq(t.ctl("set-vhost-limit", name, fmt.Sprint(value))...)
 	if name == quota.MaxBytes {
@@ -131,43 +168,4 @@ func (r *round) checkIsolation() {
 	if r.freeDisks == nil {
 		r.load.awaitProgress("the quiet vhost gets confirms", r.quiet.lanes[0].source)
 	}
-}
-
-var evictedMetric = regexp.MustCompile(`(?m)^firemq_trash_messages_removed_total{cause="(?:queue_size|size|disk|memory)"} (\d+)$`)
-
-// checkBounds compares what each vhost stores with the manual's bound. It returns the trash's evictions
-// since the leader's start.
-func (r *round) checkBounds() (evictions int) {
-	leader := r.healthy()
-	for _, t := range r.noisy {
-		var usage struct {
-			Stored int `json:"stored_bytes"`
-		}
-		r.await("the usage is known", func() error { return leader.api().TryGet(t.path("usage", ""), &usage) })
-		if bound := t.storageBound(); usage.Stored > bound {
-			r.Errorf("bounds: the vhost %s stores %d bytes, and the manual allows %d", t.name, usage.Stored, bound)
-		}
-	}
-	r.await("the metrics are known", func() error {
-		text, err := leader.api().Try("GET", "/metrics", nil)
-		matches := evictedMetric.FindAllStringSubmatch(text, -1)
-		if len(matches) == 0 {
-			return errors.Join(err, errors.New("they do not count evictions"))
-		}
-		for _, match := range matches {
-			n, _ := strconv.Atoi(match[1]) // the pattern has only digits
-			evictions += n
-		}
-		return nil
-	})
-	return evictions
-}
-
-// storageBound follows "Size the disk" in docs/sharing.md.
-func (t *tenant) storageBound() int {
-	const publishersPerLane = 3 // with a worker's second connection and an open transaction
-	reserve := int(quota.Reserve(int64(t.maxBytes)))
-	inFlight := len(t.lanes) * publishersPerLane * (2*maxPadding + 256<<10)
-	openTransactions := t.maxBytes
-	return t.maxBytes + openTransactions + inFlight + reserve*t.changes + reserve/2*t.restarts
 }
