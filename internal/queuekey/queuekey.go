@@ -4,7 +4,7 @@
 // effect. The lists of the protocols, the UI's forms and the JSON schemas also follow from the rows.
 package queuekey
 
-//go:generate go run ./gen ../../mgmt/ui/queuekeys.js
+//go:generate go run ./gen ../../mgmt/ui/queuekeys.js ../../docs/policies.md
 
 import (
 	"cmp"
