@@ -84,9 +84,6 @@ func (t *tenant) startRandomLane() {
 	l.addStages(stages)
 	// A queue accepts every dead letter, so only the first can drop duplicates.
 	l.source.deduplicated = args["x-message-deduplication"] == true && l.entry == l.name && !l.source.transactional
-	if l.source.deduplicated && l.sink.early {
-		l.sink.contract = anyOrder // a crash can undo a delivery and its key
-	}
 	t.consumers.run(l.name, t.nodes, consumer)
 
 	if t.uses("large headers") {

@@ -7,7 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"slices"
+	"syscall"
 
 	"github.com/eclipse/paho.golang/paho"
 	amqp "github.com/rabbitmq/amqp091-go"
@@ -52,23 +52,28 @@ func (r *round) shuffledSteps() (list []step) {
 	return list
 }
 
-var (
-	crashes = []fault{
-		{name: "kill", inject: kill},
-		{name: "power loss", inject: losePower},
-		{name: "power loss on all nodes", inject: onAll(losePower)},
+var crowdedFaults = []fault{
+	{name: "kill", inject: kill},
+	{name: "power loss", inject: losePower},
+	{name: "power loss on all nodes", inject: onAll(losePower)},
+	{name: "terminate", inject: terminate},
+	{name: "failed writes on all nodes", inject: failAllWrites},
+}
+
+// On a full disk, a stop cannot write its last data and may exit with 1, and no write can fail.
+var fullDiskFaults = append(crowdedFaults[:3:3], fault{name: "terminate", inject: func(c *campaign, n *node) func() {
+	n.up = false
+	n.Signal(syscall.SIGTERM)
+	if status := n.Wait(c); status > 1 {
+		c.Fatalf("%s exited with status %d", n.Name, status)
 	}
-	// These expect a stop with the status 0, which needs space for the catalog.
-	faultsWithAStop = []fault{
-		{name: "terminate", inject: terminate},
-		{name: "failed writes on all nodes", inject: failAllWrites},
-	}
-)
+	return n.start
+}})
 
 func (r *round) injectFault() {
-	faults := crashes
-	if !r.disksFull {
-		faults = slices.Concat(crashes, faultsWithAStop)
+	faults := crowdedFaults
+	if r.disksFull {
+		faults = fullDiskFaults
 	}
 	heal := pick(r.campaign, faults...).start(r.campaign, r.healthy())
 	r.hold(longestFault)
