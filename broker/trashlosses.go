@@ -31,7 +31,7 @@ func (q *Queue) rowOf(l *trash.Label, last int64) *trash.Row {
 	}
 }
 
-// noteLoss is called by the queue's bin, and for a message that the trash cannot accept. q.mu must be held.
+// noteLoss is called by the queue's bin. q.mu must be held.
 func (q *Queue) noteLoss(l *trash.Label, entryLast int64, loss trash.Loss) {
 	loss.At = q.b.opt.Now()
 	q.b.trash.ledger().Add(q.rowOf(l, entryLast), loss)

@@ -124,10 +124,7 @@ func (q *Queue) protect() { q.trash.protected = q.sm.NextSeq() }
 func (q *Queue) keep(t *turn, e *queue.Entry, l *trash.Label) bool {
 	tr := q.b.trash
 	if !tr.hasRoom() {
-		tr.account.Count(trash.LowDisk, 1)
-		if l.ID != 0 { // the action may have printed its undo command
-			q.noteLoss(l, t.now, trash.Loss{Why: trash.LowDisk, Messages: 1, First: t.now, Last: t.now})
-		}
+		tr.account.Refuse(q.rowOf(l, t.now), t.now)
 		return false
 	}
 	it := trash.Item{Seq: e.Seq, Pos: e.Position(), Size: e.Size, At: uint32(t.now / 1000)}

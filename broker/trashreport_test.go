@@ -53,6 +53,28 @@ func TestUndoOfAnEvictedDeletionSaysWhatIsMissing(t *testing.T) {
 	})
 }
 
+func TestUndoByTimeCountsTheDropsThatTheTrashRefused(t *testing.T) {
+	eachInterruption(t, func(n *dirNode, interrupt func()) {
+		since := n.clock.Load()
+		n.classic("q")
+		n.put("q", repeated("a", 10))
+		n.commit()
+		n.room.Store(0)
+		n.b.trash.sample()
+		n.policyFor("q", number("max-length", 6))
+		n.commit()
+		n.room.Store(1 << 40)
+		n.b.trash.enforce()
+		n.policyFor("q", number("max-length", 3))
+		n.policyFor("q", number("max-length", 10))
+		interrupt()
+		r, e := n.tryUndelete(TrashFilter{Name: "q", Since: since}, "")
+		n.ok(e)
+		n.same("restored", r.Done, 3)
+		n.same("missing", fmt.Sprint(r.missing), "the trash has lost 4 messages of the selection, because free disk space was low")
+	})
+}
+
 func TestUndoOfAPartlyEvictedPurge(t *testing.T) {
 	eachInterruption(t, func(n *dirNode, interrupt func()) {
 		n.classic("q")

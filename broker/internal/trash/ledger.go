@@ -134,6 +134,8 @@ type Ledger struct {
 	lastID  uint64
 	takenID uint64 // lastID at TakeChanges
 	pruneAt int    // the number of rows from which Crowded is true, if that exceeds MaxRows
+
+	refusals map[refusal]uint64 // the ID of the latest row; see Account.Refuse
 }
 
 type row struct {
@@ -411,4 +413,7 @@ func (l *Ledger) keepBest(rows []*row, keep int) {
 func (l *Ledger) drop(r *row) {
 	delete(l.rows, r.key())
 	delete(l.changed, r.key())
+	if l.refusals[r.refusal()] == r.ID {
+		delete(l.refusals, r.refusal())
+	}
 }

@@ -3,6 +3,7 @@ package trash
 import (
 	"encoding/json"
 	"reflect"
+	"slices"
 	"testing"
 
 	"github.com/firemq/firemq/broker/internal/inventory"
@@ -80,5 +81,25 @@ func TestPruneKeepsLiveEntriesAndOtherVHosts(t *testing.T) {
 	l.Prune(1000, nil)
 	if left := l.Snapshot(); len(left.Rows) > 0 || left.LastID < MaxRows {
 		t.Errorf("%d rows outlive their time, and the last ID is %d", len(left.Rows), left.LastID)
+	}
+}
+
+func TestRefusedMessagesShareRows(t *testing.T) {
+	var a Account
+	refuse := func(reason Reason, at int64) { a.Refuse(&Row{VHost: "/", Name: "q", Reason: reason, Until: at + 1}, at) }
+	refuse(Expired, 1000)
+	refuse(Rejected, 1000)
+	refuse(Expired, 2000)
+	refuse(Expired, 1000+refusalWindow)
+	var counts []int
+	for _, r := range a.Ledger.List((*Row).HasLoss) {
+		counts = append(counts, r.Lost[LowDisk])
+	}
+	if !slices.Equal(counts, []int{2, 1, 1}) || a.Left()[LowDisk] != 4 {
+		t.Errorf("the rows count %v, and the metric %d", counts, a.Left()[LowDisk])
+	}
+	a.Ledger.Prune(2*refusalWindow, nil)
+	if len(a.Ledger.refusals) != 0 {
+		t.Errorf("expired rows have left %v", a.Ledger.refusals)
 	}
 }
