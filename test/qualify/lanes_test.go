@@ -60,6 +60,7 @@ func (t *tenant) startRandomLane() {
 		l.source.padding = strings.Repeat("x", maxPadding)
 		l.sink.contract = anyOrder
 		l.declare(l.entry, args)
+		l.note("  %s has a worker that publishes", l.name)
 		consumer = work(l.entry, l.sink)
 	case t.uses("retry loops"):
 		consumer = l.declareRetryLoop(args)
