@@ -86,7 +86,9 @@ func TestPruneKeepsLiveEntriesAndOtherVHosts(t *testing.T) {
 
 func TestRefusedMessagesShareRows(t *testing.T) {
 	var a Account
-	refuse := func(reason Reason, at int64) { a.Refuse(&Row{VHost: "/", Name: "q", Reason: reason, Until: at + 1}, at) }
+	refuse := func(reason Reason, at int64) {
+		a.Refuse(&Row{VHost: "/", Name: "q", Reason: reason, Until: at + 1}, at)
+	}
 	refuse(Expired, 1000)
 	refuse(Rejected, 1000)
 	refuse(Expired, 2000)
