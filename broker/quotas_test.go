@@ -129,6 +129,35 @@ func TestTransferStopsOnlyAtALimitThatItAddsTo(t *testing.T) {
 	n.expect("b", "x y")
 }
 
+func TestTransferStopsAtALimitWithinOneBatch(t *testing.T) {
+	const limit, size = 100_000, 1000
+	for name, a := range map[string]Transfer{"replay": {Deed: Replay, Through: true}, "copy": {Deed: Copy, To: "q0"}} {
+		t.Run(name, func(t *testing.T) {
+			n := newTestNode(t)
+			n.classic("dead")
+			n.classic("work", deadLetterTo("dead")...)
+			n.ok(n.BindQueue("work", "amq.fanout", "", nil))
+			for range 60 {
+				n.publish("amq.fanout", "", strings.Repeat("x", size))
+				n.nackHead("work", false)
+			}
+			for i := range 10 {
+				n.classic(fmt.Sprint("q", i))
+				n.ok(n.BindQueue(fmt.Sprint("q", i), "amq.fanout", "", nil))
+			}
+			n.ok(n.b.SetVHostLimit("/", quota.MaxBytes, limit))
+			a.Queue = "dead"
+			r := n.transfer(a)
+			if r.Done == 0 || r.Failed == 0 || !strings.Contains(r.Reason.Text, "has reached its limit max-bytes") {
+				t.Errorf("the result is %+v", r)
+			}
+			if stored := n.b.Usage().Report().VHosts[0].Stored.Total(); stored > limit+11*2*size {
+				t.Errorf("the vhost stores %d bytes", stored)
+			}
+		})
+	}
+}
+
 func TestLimitsOnExchangesAndBindings(t *testing.T) {
 	n := newTestNode(t)
 	n.ok(n.b.ReplaceVHostLimits("/", Limits{quota.MaxExchanges: 1, quota.MaxBindings: 1}))

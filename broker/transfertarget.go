@@ -10,6 +10,7 @@ import (
 	"github.com/firemq/firemq/broker/internal/transfer"
 	"github.com/firemq/firemq/broker/message"
 	"github.com/firemq/firemq/internal/dedup"
+	"github.com/firemq/firemq/internal/quota"
 )
 
 // transferTarget is the transfer.Target of one request.
@@ -24,6 +25,7 @@ type transferTarget struct {
 	byName   map[string]destination
 	queues   []*Queue       // reused by queuesOf
 	overfull map[*Queue]int // see noteExcess; the value is the part of Queue.trimmed that is accounted for
+	planned  quota.Batch    // of the messages that are selected and not yet stored
 	t        *turn          // from Begin to End
 	last     store.Position // of the latest record, or 0
 }
@@ -35,7 +37,10 @@ type destination struct {
 }
 
 func (c *Conn) newTransferTarget(from *Queue, a *Transfer) *transferTarget {
-	return &transferTarget{c: c, request: a, from: from, byName: map[string]destination{}, overfull: map[*Queue]int{}}
+	return &transferTarget{
+		c: c, request: a, from: from,
+		byName: map[string]destination{}, overfull: map[*Queue]int{}, planned: quota.Batch{},
+	}
 }
 
 // newTransfer leaves the guard, the source and the destination to the caller.
@@ -183,6 +188,7 @@ func (x *transferTarget) End() (dropped int) {
 	x.last = max(x.last, x.t.record()) // the settlements follow the publishes in the journal
 	x.t.end()
 	x.t = nil
+	clear(x.planned)
 	dropped = x.countExcess()
 	for x.c.b.pager.behind(false) {
 		<-time.After(roomRetry)

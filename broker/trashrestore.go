@@ -172,6 +172,7 @@ func (tr *Trash) restore(c *Conn, f TrashFilter, a *Transfer) (TrashRestored, *E
 		e = r.preview(x)
 	} else {
 		e = x.Run()
+		result.noteLifetime(queueOf(x.To[0]), a)
 	}
 	if e == nil && !result.More {
 		tr.releaseObjects(c, f)
@@ -186,6 +187,17 @@ func (tr *Trash) restore(c *Conn, f TrashFilter, a *Transfer) (TrashRestored, *E
 		}
 	}
 	return result, e
+}
+
+// noteLifetime warns of a destination that is less durable than the trash. A name may have been reused.
+func (r *TrashRestored) noteLifetime(to *Queue, a *Transfer) {
+	switch {
+	case r.Done == 0, browse.Continues(a.From):
+	case !to.durable:
+		r.note("Queue '%s' is not durable, so a restart deletes the restored messages. Consume them, or move them to a durable queue.", to.name)
+	case to.autoDelete:
+		r.note("Queue '%s' is deleted when its last consumer leaves, with the restored messages that it still has.", to.name)
+	}
 }
 
 // newRestore returns a move from the trash. Errors: those of a destination.
@@ -256,7 +268,7 @@ func (s *trashSource) Allow(m *message.Message, origin *browse.Origin, to []tran
 }
 
 // CheckQuota never refuses an undo.
-func (*trashSource) CheckQuota(transfer.Queue) *Error { return nil }
+func (*trashSource) CheckQuota(*Browsed, []transfer.Queue) *Error { return nil }
 
 // Copy gives the copy the due time that has not passed yet, and keeps it stored.
 func (s *trashSource) Copy(m *message.Message, origin *browse.Origin) *message.Message {

@@ -59,6 +59,52 @@ func TestRestoreOfAQueueNamesWhatItOmits(t *testing.T) {
 	}
 }
 
+func TestUndoIsIncompleteWhileConsumersHoldMessages(t *testing.T) {
+	n := newTestNode(t).useTrash(TrashOptions{})
+	n.classic("q")
+	n.put("q", "a b")
+	n.fetch("q")
+	n.ok(n.queueDeletion("q")(nil))
+	undo := TrashFilter{Name: "q", ID: n.b.Trash().List(n.Conn, TrashFilter{Name: "q"})[0].ID}
+	if r := n.restoreMessages(undo, Transfer{}); r.Done != 1 || r.missing == nil || r.missing.Unacked != 1 {
+		t.Fatalf("the undo has restored %d, and misses %v", r.Done, r.missing)
+	}
+	n.ok(n.ch.Reject(1, true))
+	n.end()
+	if r := n.restoreMessages(undo, Transfer{}); r.Done != 1 || r.missing != nil {
+		t.Fatalf("the second undo has restored %d, and misses %v", r.Done, r.missing)
+	}
+}
+
+func TestRestoreOfDelayedMessagesStopsAtALengthLimit(t *testing.T) {
+	n := newTestNode(t).useTrash(TrashOptions{})
+	n.quorum("q", number("x-max-length", 3))
+	n.putDelayed("", "q", "a b c")
+	n.purgeAll("q")
+	n.put("q", "d e")
+	if r := n.restoreMessages(TrashFilter{Name: "q"}, Transfer{}); r.Done != 1 || r.Failed != 2 {
+		t.Fatalf("the result is %+v", r)
+	}
+	n.elapse(5000)
+	n.expect("q", "d e a")
+}
+
+func TestRestoreWarnsOfADestinationThatCanLoseItsMessages(t *testing.T) {
+	for want, successor := range map[string]QueueDeclare{
+		"is not durable":       {Name: "q"},
+		"last consumer leaves": {Name: "q", Durable: true, AutoDelete: true},
+	} {
+		n := newTestNode(t).useTrash(TrashOptions{})
+		n.classic("q")
+		n.put("q", "a")
+		n.ok(n.queueDeletion("q")(nil))
+		n.declare(successor)
+		if notes := n.restoreMessages(TrashFilter{Name: "q"}, Transfer{}).Notes; !strings.Contains(strings.Join(notes, " "), want) {
+			t.Errorf("the notes %q lack %q", notes, want)
+		}
+	}
+}
+
 func TestPreviewJudgesTheMessagesThatWillArrive(t *testing.T) {
 	n := newTestNode(t).useTrash(TrashOptions{})
 	n.quorum("quorum")

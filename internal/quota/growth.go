@@ -1,8 +1,11 @@
 package quota
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
-// Forward is a message that the broker routes itself, such as a dead letter.
+// Forward is a message that the broker routes itself, such as a dead letter or a moved message.
 type Forward struct {
 	// From is the object that it leaves, and Freed its size there. Both are zero for a new message.
 	From  *Meter
@@ -44,6 +47,39 @@ func (f Forward) grows(s *Space) bool {
 	return copies*f.Size > f.Freed
 }
 
+// Batch has the bytes that an operator's messages will add to each space when they are stored.
+type Batch map[*Space]int64
+
+// Add includes a message, unless it would grow a space that is full by then. It returns that space.
+func (b Batch) Add(f Forward) *Space {
+	for s, growth := range f.growth {
+		if growth > 0 && (s.Full() || s.used.Load()+b[s] >= s.limit.Load()) {
+			return s
+		}
+	}
+	for s, growth := range f.growth {
+		b[s] += growth
+	}
+	return nil
+}
+
+// growth yields what each copy adds to each of its spaces. The first copy in a space replaces the original.
+func (f Forward) growth(yield func(*Space, int64) bool) {
+	replaced := make([]*Space, 0, 4)
+	for i := range f.Copies {
+		for s := f.To(i).first(); s != nil; s = s.parent {
+			bytes := f.Size
+			if f.From.Within(s) && !slices.Contains(replaced, s) {
+				replaced = append(replaced, s)
+				bytes -= f.Freed
+			}
+			if !yield(s, bytes) {
+				return
+			}
+		}
+	}
+}
+
 // GrowthError is the cause for which a queue retains a message whose Forward has an Obstacle.
 type GrowthError struct {
 	Reason string // of the space
@@ -72,4 +108,11 @@ func (c *Client) PublishesForBroker() {
 		c.onReserve.Store(true)
 	}
 	c.probing.Store(!s.AllowsGrowth())
+}
+
+// MayStoreCopy reports whether the broker may store a copy of a message for the client, which then has
+// to acknowledge it. A small one is always allowed if the client has no other, so that a worker can start.
+func (c *Client) MayStoreCopy(size int64, hasOthers bool) bool {
+	s := c.FullVHost()
+	return s.AllowsGrowth() || !hasOthers && size <= s.startBytes()
 }

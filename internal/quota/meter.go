@@ -78,12 +78,9 @@ func (m *Meter) Backlog() int64 {
 }
 
 // Full returns a full space that covers the object, or nil.
-func (m *Meter) Full() *Space { return m.FullWithout(nil) }
-
-// FullWithout is Full for the spaces that do not also cover source. Only those grow by a move.
-func (m *Meter) FullWithout(source *Meter) *Space {
+func (m *Meter) Full() *Space {
 	for s := m.first(); s != nil; s = s.parent {
-		if s.Full() && !source.Within(s) {
+		if s.Full() {
 			return s
 		}
 	}

@@ -3,6 +3,7 @@ package mqtt
 import (
 	"errors"
 	"log/slog"
+	"time"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
@@ -21,6 +22,9 @@ const (
 	batchMessages = 256
 	batchBytes    = 256 << 10
 )
+
+// spacePollInterval is how often a retained message checks a full vhost for room.
+const spacePollInterval = 250 * time.Millisecond
 
 // outgoing is one of three things: a delivery, a request for retained messages, or a retry.
 type outgoing struct {
@@ -67,6 +71,9 @@ func (s *client) dequeue() {
 func (s *client) dropBacklog() {
 	if s.system != nil {
 		s.system.timer.Stop()
+	}
+	if s.spacePoll != nil {
+		s.spacePoll.Stop()
 	}
 	s.Lock()
 	defer s.Unlock()
@@ -123,7 +130,7 @@ func (s *client) peek(idle bool) (next outgoing, room, ok bool) {
 }
 
 // blocked is returned instead of a size for a message that waits for the Receive Maximum, a disk read,
-// or the values of the $SYS topics.
+// room in its vhost, or the values of the $SYS topics.
 const blocked = -1
 
 func (s *client) sendNext(next *outgoing, room bool) (size int, err error) {
@@ -173,7 +180,7 @@ func (s *client) sendRetained(request *retainedRequest, room bool) (int, error) 
 	}
 	p := m.publish()
 	p.Topic = s.hub.mapping.delivered(p.Topic)
-	if p.QoS = min(p.QoS, sub.options.QoS()); p.QoS > 0 && !room {
+	if p.QoS = min(p.QoS, sub.options.QoS()); p.QoS > 0 && (!room || !s.mayStore(p)) {
 		return blocked, nil
 	}
 	if pass.cursor.done {
@@ -188,6 +195,22 @@ func (s *client) sendRetained(request *retainedRequest, room bool) (int, error) 
 		p.Properties = wire.AppendNumber(p.Properties, wire.SubscriptionID, sub.id)
 	}
 	return s.send(p, flight{awaits: ackFor(p.QoS)})
+}
+
+// mayStore reports whether the vhost's limit allows the session's own copy of a retained message.
+// Otherwise it arranges another attempt.
+func (s *client) mayStore(p *wire.Publish) bool {
+	s.Lock()
+	hasOthers := s.session.flights.sent > 0
+	s.Unlock()
+	if !s.session.persistent || s.Conn.Limits().MayStoreCopy(int64(p.Size(s.version)), hasOthers) {
+		return true
+	}
+	if s.spacePoll == nil {
+		s.spacePoll = time.AfterFunc(spacePollInterval, s.wakeBacklog)
+	}
+	s.spacePoll.Reset(spacePollInterval)
+	return false
 }
 
 func (s *client) endRetainedPass(request *retainedRequest) error {

@@ -2,6 +2,7 @@ package mqtt
 
 import (
 	"errors"
+	"time"
 
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
@@ -42,6 +43,7 @@ type client struct {
 	unfinished   bool // a request continues in a later turn
 	loggedDenial bool
 	retained     *retainedPass              // of the first element of backlog
+	spacePoll    *time.Timer                // see mayStore; may be nil
 	system       *systemWatch               // nil without a $SYS subscription
 	imported     map[string][]route.Binding // see findImported; nil before the first UNSUBSCRIBE
 

@@ -135,7 +135,7 @@ func (s *client) afterCounting(f func(current []*retainedMessage)) {
 	s.Post(func() { f(current) })
 }
 
-// wakeBacklog continues a pass that waits for loadSystem.
+// wakeBacklog continues a pass that waits for loadSystem or mayStore.
 func (s *client) wakeBacklog() {
 	s.Lock()
 	defer s.Unlock()

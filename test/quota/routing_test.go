@@ -251,6 +251,42 @@ func TestWillsWaitBeyondHalfOfTheReserve(t *testing.T) {
 	must.Eventually(t, "all wills", func() bool { return r.usage().Messages == wills })
 }
 
+func TestCopiesOfRetainedMessagesWaitBeyondHalfOfTheReserve(t *testing.T) {
+	const sessions, topics, size = 5, 20, 60_000
+	r := start(t, 1)
+	r.setLimit(quota.MaxBytes, limit)
+	source := r.mqttWorker("source", func() {})
+	for i := range topics {
+		must.Get(source.Publish(t.Context(), &paho.Publish{Topic: fmt.Sprint("large/", i), QoS: 1, Retain: true, Payload: make([]byte, size)}))(t)
+	}
+	must.Get(source.Publish(t.Context(), &paho.Publish{Topic: "small", QoS: 1, Retain: true, Payload: []byte("settings")}))(t)
+	var received atomic.Int64
+	subscribe := func(id, filter string) {
+		c := paho.NewClient(paho.ClientConfig{
+			Conn: packets.NewThreadSafeConn(r.socket("mqtt")), PacketTimeout: must.Timeout, EnableManualAcknowledgment: true,
+			OnPublishReceived: []func(paho.PublishReceived) (bool, error){func(paho.PublishReceived) (bool, error) {
+				received.Add(1)
+				return true, nil
+			}},
+		})
+		session := &paho.ConnectProperties{SessionExpiryInterval: new(uint32(3600))}
+		must.Get(c.Connect(t.Context(), &paho.Connect{ClientID: id, Properties: session}))(t)
+		must.Get(c.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: filter, QoS: 1}}}))(t)
+	}
+	for i := range sessions {
+		subscribe(fmt.Sprint("stuck", i), "large/#")
+	}
+	must.Eventually(t, "the use of half of the reserve", func() bool { return r.usage().Stored > limit+quota.Reserve(limit)/2 })
+
+	started := make(chan bool, 1)
+	worker := r.mqttWorker("worker", func() { started <- true })
+	must.Get(worker.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: "small", QoS: 1}}}))(t)
+	must.Receive(t, started)
+	r.expectWithinReserve()
+	r.setLimit(quota.MaxBytes, -1)
+	must.Eventually(t, "all copies", func() bool { return received.Load() == sessions*topics })
+}
+
 func TestWaitingWillsHaveAShareForEachVHost(t *testing.T) {
 	const wills, size = 60, 60_000 // the share is 2 MiB
 	r := start(t, 1, "--memory-limit", "64MiB")

@@ -35,8 +35,9 @@ type Item struct {
 type Source interface {
 	// Allow checks the user's permissions on one message. A preview may pass a nil message.
 	Allow(m *message.Message, origin *browse.Origin, to []Queue) *base.Error
-	// CheckQuota refuses a destination whose vhost or user may not store more.
-	CheckQuota(to Queue) *base.Error
+	// CheckQuota refuses a message if its copies would exceed a limit on bytes, together with the
+	// earlier ones of its batch.
+	CheckQuota(m *browse.Browsed, to []Queue) *base.Error
 	// Copy returns the message that the destinations receive; see CopyOf.
 	Copy(m *message.Message, origin *browse.Origin) *message.Message
 	// AwaitSpace precedes each batch. An error stops the batch's destinations.

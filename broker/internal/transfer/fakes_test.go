@@ -179,7 +179,7 @@ func (b *fakeBroker) Properties(*message.Message) (p table.Properties, _ error) 
 }
 
 func (b *fakeBroker) Allow(*message.Message, *browse.Origin, []Queue) *base.Error { return nil }
-func (b *fakeBroker) CheckQuota(Queue) *base.Error                                { return b.quota }
+func (b *fakeBroker) CheckQuota(*browse.Browsed, []Queue) *base.Error             { return b.quota }
 func (b *fakeBroker) AwaitSpace([]Item) *base.Error                               { return b.space }
 func (b *fakeBroker) BatchBytes() int64                                           { return 1 << 20 }
 func (b *fakeBroker) Behind() bool                                                { return false }

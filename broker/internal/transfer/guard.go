@@ -104,6 +104,16 @@ func (g *Guard) stop(q Queue, cause, fix string) {
 	g.stopped[q] = base.Errorf(base.ResourceError, "%s %s"+string(g.advice), nameOf(q), cause, fix)
 }
 
+// stoppedAmong returns the error of the first destination that is stopped, or nil.
+func (g *Guard) stoppedAmong(to []Queue) *base.Error {
+	for _, q := range to {
+		if g.stopped[q] != nil {
+			return g.stopped[q]
+		}
+	}
+	return nil
+}
+
 func nameOf(q forecast.Source) string {
 	o := q.Object()
 	return base.QueueName(o.Name, o.VHost)
@@ -115,7 +125,7 @@ func (g *Guard) admitNow(q Queue, state *queue.Queue, m *message.Message, mayOve
 	if !forecast.Bounded(q, s) {
 		return nil
 	}
-	r := roomIn(state, &s.Config, size, m.Delay > 0 && g.from.Stage.Scheduled())
+	r := roomIn(state, &s.Config, size, m.Delay > 0)
 	r.mayOverflow = mayOverflow
 	if s.Config.Overflow != queue.DropHead {
 		r.fits = !state.Rejects(size)
@@ -130,10 +140,8 @@ func (g *Guard) ExpectDeadLetters() { g.expectsLetters = true }
 // AdmitImport returns only the guard's own refusals, because a queue that rejects publishes does so
 // itself. It needs a verdict for a message that would cause a dead letter, or meet one. No lock is held.
 func (g *Guard) AdmitImport(to []Queue, m *message.Message, v forecast.Verdict) (decided bool, _ *base.Error) {
-	for _, q := range to {
-		if g.stopped[q] != nil {
-			return true, g.stopped[q]
-		}
+	if e := g.stoppedAmong(to); e != nil {
+		return true, e
 	}
 	for _, q := range to {
 		decided, e := g.admitToQueue(q, m, v)

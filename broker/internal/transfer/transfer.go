@@ -69,8 +69,8 @@ func (x *Transfer) pick(m *browse.Browsed, needsBody bool, keys dedup.Trial) (it
 	if e == nil {
 		e = x.Source.Allow(m.Msg, origin, it.To)
 	}
-	for i := 0; i < len(it.To) && e == nil; i++ {
-		e = x.checkDestination(it.To[i], m.Msg)
+	if e == nil {
+		e = x.checkDestinations(m, it.To)
 	}
 	return it, origin, e
 }
@@ -85,17 +85,24 @@ func (x *Transfer) route(m *browse.Browsed, it *Item, keys dedup.Trial) (*browse
 	return &origin, e
 }
 
-func (x *Transfer) checkDestination(q Queue, m *message.Message) *base.Error {
+func (x *Transfer) checkDestinations(m *browse.Browsed, to []Queue) *base.Error {
 	g := x.Guard
-	if g.stopped[q] != nil {
-		return g.stopped[q]
-	}
-	if e := x.Source.CheckQuota(q); e != nil {
-		g.stopped[q] = e
+	if e := g.stoppedAmong(to); e != nil {
 		return e
 	}
-	if q.IsStream() {
-		return g.admitToStream(q, m)
+	if e := x.Source.CheckQuota(m, to); e != nil {
+		for _, q := range to {
+			g.stopped[q] = e
+		}
+		return e
+	}
+	for _, q := range to {
+		if !q.IsStream() {
+			continue
+		}
+		if e := g.admitToStream(q, m.Msg); e != nil {
+			return e
+		}
 	}
 	return nil
 }

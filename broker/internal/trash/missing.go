@@ -16,6 +16,8 @@ type Missing struct {
 	Unknown bool
 	// Withheld counts the selected entries that stay in the trash, because the user may not read them.
 	Withheld int
+	// Unacked counts the messages of deleted queues that consumers still hold. They enter the trash later.
+	Unacked int
 
 	causes [Causes]bool
 }
@@ -42,7 +44,7 @@ func (m *Missing) Add(r *Row) {
 }
 
 // Any reports whether the restore is incomplete.
-func (m *Missing) Any() bool { return m.hasLoss() || m.Unknown || m.Withheld > 0 }
+func (m *Missing) Any() bool { return m.hasLoss() || m.Unknown || m.Withheld+m.Unacked > 0 }
 
 func (m *Missing) hasLoss() bool { return m.Messages+m.Objects > 0 || m.AtLeast }
 
@@ -100,6 +102,9 @@ func (m *Missing) String() string {
 		parts = append(parts, "1 selected entry stays in the trash, because the user may not read it")
 	case m.Withheld > 1:
 		parts = append(parts, fmt.Sprintf("%d selected entries stay in the trash, because the user may not read them", m.Withheld))
+	}
+	if m.Unacked > 0 {
+		parts = append(parts, fmt.Sprintf("consumers still hold %s of the selection. Close them, and repeat the restore", inventory.Messages(m.Unacked)))
 	}
 	if m.Unknown {
 		parts = append(parts, "the trash has no such entry for this source and ID. Its time may have passed; see firemq ctl trash list")
