@@ -81,9 +81,11 @@ func (b *Broker) deleteQueueIf(q *Queue, t *turn, by deleter, ok func() *Error) 
 	b.topo.Lock()
 	listed := b.topo.storedQueue(q.vhost, q.name) == q // otherwise its topic or vhost has been deleted
 	var steps, erasure []*change
+	refused := false
 	if listed && !isHidden(q.name) {
 		steps = b.trash.planKeep(by, q.object(), q)
 		erasure = b.trash.planErasure(by, []*Queue{q}, steps)
+		refused = b.trash.lacksDisk(by.review, steps)
 	}
 	q.mu.Lock()
 	if q.deleted || q.role == roleState && b.topo.deleted.Keeps(q.id) {
@@ -95,6 +97,9 @@ func (b *Broker) deleteQueueIf(q *Queue, t *turn, by deleter, ok func() *Error) 
 		q.mu.Unlock()
 		b.topo.Unlock()
 		return 0, e
+	}
+	if refused {
+		q.countRefused()
 	}
 	kept := q.enterTrash(steps)
 	q.deleted = true

@@ -132,6 +132,35 @@ func (tr *Trash) planKept(by deleter, o Object, queues []*Queue) []*change {
 	return []*change{{Op: catalog.OpKeep, VHost: o.VHost, Deletion: d}}
 }
 
+// lacksDisk reports whether low disk space is why a deletion has no plan.
+func (tr *Trash) lacksDisk(r *Review, plan []*change) bool {
+	return plan == nil && !r.permanent() && !tr.hasRoom()
+}
+
+// countRefused follows the approval of a deletion. It counts the messages that the trash does not
+// accept for lack of disk space, as Queue.keep does for other removals. No queue's lock is held.
+func (tr *Trash) countRefused(r *Review, plan []*change, queues []*Queue) {
+	if !tr.lacksDisk(r, plan) {
+		return
+	}
+	for _, q := range queues {
+		q.mu.Lock()
+		q.countRefused()
+		q.mu.Unlock()
+	}
+}
+
+// countRefused requires q.mu.
+func (q *Queue) countRefused() {
+	switch {
+	case !q.usesTrash() || q.role == roleState:
+	case q.IsStream():
+		q.b.trash.account.Count(trash.LowDisk, q.ready())
+	default:
+		q.b.trash.account.Count(trash.LowDisk, q.persistent)
+	}
+}
+
 // fittingQueues omits the streams that do not fit into a number of bytes. An eviction would otherwise
 // take other messages first.
 func fittingQueues(queues []*Queue, room int64) (fitting []*Queue) {

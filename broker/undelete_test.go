@@ -537,6 +537,33 @@ func TestDeletedObjectsLeaveNothingBehind(t *testing.T) {
 	}
 }
 
+func TestDeletionsOnALowDiskAreCounted(t *testing.T) {
+	for name, c := range map[string]struct {
+		remove func(*dirNode)
+		want   int
+	}{
+		"queue":     {func(n *dirNode) { n.deleteStream("q") }, 2},
+		"stream":    {func(n *dirNode) { n.deleteStream("log") }, 3},
+		"topic":     {func(n *dirNode) { n.dropTopic("t") }, 1},
+		"vhost":     {(*dirNode).deleteVHost, 6},
+		"preview":   {func(n *dirNode) { n.dryRun(n.queueDeletion("q")) }, 0},
+		"permanent": {func(n *dirNode) { n.ok(n.b.DeleteVHostWithReview("/", &Review{Permanent: true})) }, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			n := newDirNode(t)
+			n.classic("q")
+			n.classic("log", streamType)
+			n.createTopic("t", 2)
+			n.put("q", "a b")
+			n.put("log", "a b c")
+			n.put("t-0", "a")
+			n.b.SetAlarm(false, true)
+			c.remove(n)
+			n.same("messages that the trash has not accepted", n.b.trash.Stats().Left[trash.LowDisk], c.want)
+		})
+	}
+}
+
 func TestVHostOutlivesAStreamThatExceedsTheTrash(t *testing.T) {
 	n := newDirNode(t)
 	n.room.Store(100_000)
