@@ -79,7 +79,7 @@ func (m *lossModel) publishRouted(queue string, a message.Attributes) {
 	m.peer.mu.Lock()
 	defer m.peer.mu.Unlock()
 	if a.Persistent && m.sink.confirmed == m.seq {
-		m.unprocessed[body] = true
+		m.claims[body] = claimRequired
 	}
 }
 

@@ -83,7 +83,7 @@ func (m *lossModel) publishSome(*modelStep) {
 		m.peer.mu.Lock()
 		if m.sink.confirmed == m.seq {
 			m.messages[body] = modelMessage{queue: name}
-			m.unprocessed[body] = true
+			m.claims[body] = claimRequired
 		}
 		m.peer.mu.Unlock()
 	}
@@ -100,7 +100,7 @@ func (m *lossModel) settleSome(s *modelStep) {
 	switch verb {
 	case "ack":
 		s.deleted[body] = true
-		delete(m.unprocessed, body)
+		m.claims[body] = claimSettled
 		m.ok(m.ch.Ack(tag, false))
 	case "reject":
 		s.rejected = body
@@ -212,7 +212,7 @@ func (m *lossModel) replaceQueue(s *modelStep) {
 	})
 	for _, body := range doomed { // so that their removal is counted in this step
 		if tag := m.messages[body].tag; tag%2 == 1 {
-			delete(m.unprocessed, body)
+			m.claims[body] = claimSettled
 			m.ok(m.ch.Ack(tag, false))
 		} else if tag != 0 {
 			m.ok(m.ch.Reject(tag, true))

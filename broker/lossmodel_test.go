@@ -21,6 +21,7 @@ func TestSimulationOfLosses(t *testing.T) {
 	seeded.Each(t, 12, 200, func(t *testing.T, seed uint64) {
 		m := newLossModel(t, seed)
 		m.switchTo(oneOf(m.rand, policy.RabbitMQ42, policy.RabbitMQ43))
+		m.log("series %s", m.series)
 		m.connected()
 		for _, name := range modelQueues {
 			m.declareRandom(name)
@@ -43,13 +44,12 @@ var modelQueues = []string{"a", "b", "dead"}
 
 type lossModel struct {
 	*testNode
+	*modelLedger
 	rand     *rand.Rand
-	history  []string
+	queues   []string
 	serial   int
 	messages map[string]modelMessage // by body, which is unique
 	prefetch map[string]int          // of each queue's consumer
-
-	unprocessed map[string]bool // confirmed and not acknowledged
 
 	action   *Transfer       // has further requests
 	selected map[string]bool // the messages that existed at its first request
@@ -57,7 +57,7 @@ type lossModel struct {
 
 func newLossModel(t *testing.T, seed uint64) *lossModel {
 	n := newTestNode(t).useTrash(TrashOptions{})
-	return &lossModel{testNode: n, rand: rand.New(rand.NewPCG(seed, 0)), unprocessed: map[string]bool{}}
+	return &lossModel{testNode: n, modelLedger: newModelLedger(t), rand: rand.New(rand.NewPCG(seed, 0)), queues: modelQueues}
 }
 
 type modelMessage struct {
@@ -85,19 +85,8 @@ type modelStep struct {
 	getsFirst []string
 }
 
-func (m *lossModel) log(format string, args ...any) {
-	m.history = append(m.history, fmt.Sprintf(format, args...))
-}
-
-func (m *lossModel) require(ok bool, format string, args ...any) {
-	m.test.Helper()
-	if !ok {
-		m.test.Fatalf("%s\nseries %s:\n%s", fmt.Sprintf(format, args...), m.series, strings.Join(m.history, "\n"))
-	}
-}
-
 func (m *lossModel) find(name string) *Queue {
-	q, _ := m.b.Queue("/", name)
+	q, _ := m.b.Queue(m.VHost(), name)
 	return q
 }
 
@@ -126,7 +115,15 @@ func (m *lossModel) settle() {
 // survey browses all queues, and compares the result with their inventories.
 func (m *lossModel) survey() map[string]modelMessage {
 	found := map[string]modelMessage{}
-	for _, name := range modelQueues {
+	for _, name := range m.queues {
+		if m.find(name).IsStream() {
+			_, bodies := m.browseAll(name, StageReady, 1000)
+			for _, body := range bodies {
+				m.require(found[body].queue == "", "%s is in %s twice", body, name)
+				found[body] = modelMessage{queue: name, stage: StageReady}
+			}
+			continue
+		}
 		strict := m.find(name).settings.Load().Config.StrictPriorities
 		counts, levels := map[string]int{}, map[int]bool{}
 		for stage, state := range map[Stage]string{
@@ -140,7 +137,7 @@ func (m *lossModel) survey() map[string]modelMessage {
 				if origin, e := m.find(name).browser().Origin(b); e == nil {
 					msg.origin = strings.Clone(origin.Queue)
 				}
-				m.require(found[body].queue == "", "%s is in %s and in %s", body, name, found[body].queue)
+				m.require(body == "" || found[body].queue == "", "%s is in %s and in %s", body, name, found[body].queue)
 				found[body] = msg
 				if stage == StageDelayed && b.Deliveries > 0 {
 					counts["retrying"]++
@@ -170,7 +167,7 @@ func (m *lossModel) checkInventory(name string, browsed map[string]int) {
 }
 
 func (m *lossModel) expired(msg modelMessage) bool {
-	return msg.expiry != 0 && msg.expiry <= m.clock.Load()
+	return msg.expiry != 0 && msg.expiry <= m.b.Now()
 }
 
 // bodies lists messages in a reproducible order.

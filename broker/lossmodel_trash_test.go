@@ -8,17 +8,14 @@ import (
 
 // checkTrash requires each confirmed message to be in one place: acknowledged, in a queue or in the trash.
 func (m *lossModel) checkTrash() {
-	found := slices.Collect(maps.Keys(m.messages))
-	for _, name := range modelQueues {
-		found = append(found, m.trashedBodies(TrashFilter{Name: name})...)
-	}
-	m.requireUnprocessed(found)
+	m.requireAll(slices.AppendSeq(m.surveyTrash(), maps.Keys(m.messages)))
 }
 
-func (m *lossModel) requireUnprocessed(found []string) {
-	want := slices.Sorted(maps.Keys(m.unprocessed))
-	slices.Sort(found)
-	m.require(slices.Equal(found, want), "the broker has\n%v, want\n%v", found, want)
+func (m *lossModel) surveyTrash() (bodies []string) {
+	for _, name := range m.queues {
+		bodies = append(bodies, m.trashedBodies(TrashFilter{Name: name})...)
+	}
+	return bodies
 }
 
 // checkRestore passes all timers and crashes. A restore must then return each removed message once.
@@ -36,7 +33,5 @@ func (m *lossModel) checkRestore() {
 	m.crash()
 	m.passTimers() // a message keeps its due time, and its own TTL can remove it again
 	taken := strings.Fields(strings.ReplaceAll(m.takeAll("restored"), "*", ""))
-	// The model does not track transient messages, which have no body. A quorum queue stores them too.
-	trashed := slices.DeleteFunc(m.trashedBodies(TrashFilter{Name: "restored"}), func(body string) bool { return body == "" })
-	m.requireUnprocessed(append(taken, trashed...))
+	m.requireAll(append(taken, m.trashedBodies(TrashFilter{Name: "restored"})...))
 }

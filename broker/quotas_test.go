@@ -2,6 +2,7 @@ package broker
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -32,8 +33,15 @@ func (m *lossModel) checkUsage() {
 func (n *testNode) expectEnforcedSums() {
 	n.t.Helper()
 	must.Eventually(n.t, "limits that equal a recount", func() bool { // measureOverhead may be running
-		v := n.b.Usage().Report().VHosts[0]
+		vhosts := n.b.Usage().Report().VHosts
+		v := vhosts[slices.IndexFunc(vhosts, func(v usage.VHost) bool { return v.Name == n.VHost() })]
 		for _, limit := range v.Limits {
+			if !strings.HasPrefix(limit.Name, quota.MaxBytes) {
+				continue
+			}
+			if limit.Name == quota.MaxBytes {
+				limit.Used -= v.Stored[usage.Uncommitted]
+			}
 			_, prefix, _ := strings.Cut(limit.Name, ":")
 			for _, o := range v.Objects {
 				if strings.HasPrefix(o.Name, prefix) {

@@ -92,7 +92,7 @@ func (s *simulation) cutPower() *vfs.Mem {
 			j.Settle(1<<40, 1, 1)
 		}
 		j.Unlock()
-		_ = s.syncJournal() // a failed journal does not reach the fsync
+		_ = syncJournal(s.b) // a failed journal does not reach the fsync
 	}
 	if after.Load() == nil {
 		return s.fs.Crash(seed)

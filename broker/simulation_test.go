@@ -339,7 +339,7 @@ func (s *simulation) check() {
 	if len(s.rejected) > 0 {
 		// The model takes every message found below to be on disk, including dead letters that
 		// were forwarded after this start.
-		s.must(s.syncJournal())
+		s.must(syncJournal(s.b))
 	}
 	defer s.openLedger()
 	arrived := map[int]map[bool]int{} // by transaction: how many of its messages are there, and are not
@@ -813,7 +813,7 @@ func (s *simulation) settleDown() {
 	s.b.upkeep.work() // sweeps
 	s.b.store.Compact(false)
 	s.checkConservation()
-	if s.syncJournal() != nil {
+	if syncJournal(s.b) != nil {
 		return
 	}
 	for id := range s.rejected {
@@ -826,12 +826,12 @@ func (s *simulation) settleDown() {
 }
 
 // syncJournal waits until everything appended so far is committed.
-func (s *simulation) syncJournal() error {
-	j := s.b.store.Journal()
+func syncJournal(b *Broker) error {
+	j := b.store.Journal()
 	j.Lock()
 	pos := j.Settle(1<<40, 1, 1)
 	j.Unlock()
-	return s.b.store.Sync(pos)
+	return b.store.Sync(pos)
 }
 
 func (s *simulation) gone() {
@@ -865,7 +865,7 @@ func (s *simulation) stop() {
 	faulty := s.fault.Swap(nil) != nil
 	s.readFault.Store(nil)
 	// A journal that still waits for disk space stops without a checkpoint, so without exact flags.
-	if st, _ := s.b.JournalStats(); (faulty || st.Stalled) && s.syncJournal() != nil {
+	if st, _ := s.b.JournalStats(); (faulty || st.Stalled) && syncJournal(s.b) != nil {
 		s.failed.Store(true)
 	}
 	if !s.failed.Load() {
