@@ -86,18 +86,23 @@ func (s *simulation) cutPower() *vfs.Mem {
 			}
 			return nil
 		}))
-		j := s.b.store.Journal()
-		j.Lock()
-		for range 40 { // several sectors of records without effect
-			j.Settle(1<<40, 1, 1)
-		}
-		j.Unlock()
+		appendPadding(s.b)
 		_ = syncJournal(s.b) // a failed journal does not reach the fsync
 	}
 	if after.Load() == nil {
 		return s.fs.Crash(seed)
 	}
 	return after.Load()
+}
+
+// appendPadding starts a commit with several sectors of records that have no effect.
+func appendPadding(b *Broker) {
+	j := b.store.Journal()
+	j.Lock()
+	for range 40 {
+		j.Settle(1<<40, 1, 1)
+	}
+	j.Unlock()
 }
 
 // simFiles lists the segments of a data directory, or its other files.
