@@ -34,7 +34,7 @@ func (c *crowd) reconcileAll(actedOn *tenant) (removed int) {
 			queued[body] = true
 			found = append(found, body)
 			places = append(places, fmt.Sprint(body, m.queue, m.stage))
-			c.sent[body].lane = t.lanes[slices.IndexFunc(t.lanes, func(l *lane) bool { return slices.Contains(slices.Collect(maps.Keys(l.args)), m.queue) })]
+			c.sent[body].lane = t.laneOf[m.queue]
 		}
 		found = append(found, t.surveyTrash()...)
 	}
@@ -127,10 +127,10 @@ func (c *crowd) checkProgress() {
 	c.raiseAlarms()
 	for round := 0; ; round++ {
 		var waiting []string
-		for _, l := range c.lanes() {
-			for _, name := range slices.Sorted(maps.Keys(l.args)) {
-				if !l.stream && l.find(name).Contents().Messages.Total() > 0 {
-					waiting = append(waiting, name+" in "+l.name)
+		for _, t := range c.tenants {
+			for _, name := range t.queues {
+				if q := t.find(name); !q.IsStream() && q.Contents().Messages.Total() > 0 {
+					waiting = append(waiting, name+" in "+t.name)
 				}
 			}
 		}
@@ -138,10 +138,18 @@ func (c *crowd) checkProgress() {
 			break
 		}
 		c.require(round < 3000, "progress: %q do not drain", waiting)
-		c.work()
+		c.takeTurns()
+		c.pass(50)
 	}
 	c.pass(2000) // the trash samples its size once a second
 	c.audit()
+	for _, l := range c.lanes() {
+		if l.stream {
+			_, bodies := l.browseAll(l.last(), StageReady, 1000)
+			ordered := slices.IsSortedFunc(bodies, func(a, b string) int { return c.sent[a].serial - c.sent[b].serial })
+			c.require(ordered, "order: the stream %s has %v", l.last(), bodies)
+		}
+	}
 	size := c.b.trash.Stats().Bytes
 	c.require(size <= c.trashBytes, "bounds: the trash has %d of %d bytes", size, c.trashBytes)
 }

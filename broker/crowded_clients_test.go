@@ -69,6 +69,9 @@ func (a *actor) connect() {
 func (a *actor) disconnect() {
 	if a.actorSession != nil {
 		a.Close()
+		for _, d := range a.sink.take() {
+			a.lane.crowd.reorder(d.body)
+		}
 		a.actorSession = nil
 	}
 }
@@ -85,9 +88,9 @@ func (a *actor) takeTurn() {
 	}
 	a.Limits().Refresh()
 	if finish := a.finish.Swap(nil); finish != nil {
-		a.ok((*finish)())
+		a.continueCommit((*finish)())
 	}
-	if !a.Rests() && !a.committing {
+	if a.actorSession != nil && !a.Rests() && !a.committing {
 		a.act(a)
 	}
 	a.endTurn()
@@ -117,7 +120,7 @@ func (a *actor) publishSome() {
 	l, c := a.lane, a.lane.crowd
 	for range 1 + l.rand.IntN(6) {
 		switch {
-		case c.draining:
+		case c.draining, a.actorSession == nil:
 		case !a.mayPublish():
 			l.require(l.tenant != c.tenants[0] || c.b.Alarmed(), "isolation: the quiet vhost is blocked")
 		case l.deduplicates && a.repeatable != "" && l.chance(20):
@@ -135,7 +138,15 @@ func (a *actor) publishSome() {
 		}
 		session := a.actorSession
 		a.committing = true
-		a.ok(a.ch.StartTxCommit(func(finish func() *Error) { session.finish.Store(&finish) }))
+		a.continueCommit(a.ch.StartTxCommit(func(finish func() *Error) { session.finish.Store(&finish) }))
+	}
+}
+
+// continueCommit accepts that a full queue refuses a part of a transaction, as in RabbitMQ.
+func (a *actor) continueCommit(e *Error) {
+	if e != nil {
+		a.lane.require(a.lane.lossy && e.Text == "partial tx completion", "the commit has failed: %v", e)
+		a.disconnect()
 	}
 }
 
@@ -234,19 +245,28 @@ func (a *actor) ackHead() {
 	d := a.takeHead()
 	a.lane.log("ack %q", d.body)
 	a.lane.claims[d.body] = claimSettled
-	a.ok(a.ch.Ack(d.tag, false))
+	a.settled(a.ch.Ack(d.tag, false))
 }
 
 func (a *actor) rejectHead(requeue bool) {
 	d := a.takeHead()
 	a.lane.log("reject %q, requeue: %t", d.body, requeue)
-	a.ok(a.ch.Reject(d.tag, requeue))
+	a.settled(a.ch.Reject(d.tag, requeue))
+}
+
+func (a *actor) settled(e *Error) {
+	a.ok(e)
+	if !a.lane.crowd.has("batched acks") {
+		a.endTurn()
+	}
 }
 
 func (a *actor) acknowledge() {
 	l := a.lane
-	for len(a.held) > 0 && l.chance(85) {
+	for range a.held {
 		switch {
+		case l.chance(15):
+			return
 		case a.held[0].body == "" && !l.crowd.draining:
 			a.rejectHead(false)
 		case l.chance(10):
@@ -258,13 +278,13 @@ func (a *actor) acknowledge() {
 }
 
 func (a *actor) rejectAll() {
-	for len(a.held) > 0 {
+	for range a.held {
 		a.rejectHead(false)
 	}
 }
 
 func (a *actor) requeueAll() {
-	for len(a.held) > 0 {
+	for range a.held {
 		a.rejectHead(true)
 	}
 }

@@ -67,7 +67,7 @@ func (c *crowd) start() {
 		Codecs: map[message.Encoding]message.Codec{message.AMQP: plainCodec{}},
 		tuning: tuning{segmentBytes: 256 << 10, queueResident: 100, queueKeep: 50, checkpointBytes: 1 << 20},
 		Trash: TrashOptions{
-			QueueBytes: 256 << 10,
+			QueueBytes: c.trashBytes / 2,
 			Limits:     func() (bytes, memory, margin int64) { return c.trashBytes, ampleDisk, ampleDisk },
 		},
 	})
@@ -133,7 +133,10 @@ func (h *crowdHost) discarded() (n int) {
 
 // changeDisk is another program, which takes or frees disk space and memory.
 func (c *crowd) changeDisk() {
-	free := oneOf[int64](c.rand, ampleDisk, ampleDisk, ampleDisk, trashHeadroom+2*c.trashBytes, trashHeadroom+c.trashBytes, -ampleDisk)
+	free := oneOf[int64](c.rand, ampleDisk, ampleDisk, ampleDisk, ampleDisk, -ampleDisk)
+	if c.uses("low disk") {
+		free = trashHeadroom + oneOf[int64](c.rand, 1, 2, 8)<<20
+	}
 	c.memoryAlarm = c.rand.IntN(8) == 0
 	c.log("%d bytes are free; memory alarm: %t", free, c.memoryAlarm)
 	c.capacity.Store(c.disk.Used() + free)
@@ -181,7 +184,7 @@ func (c *crowd) fault() {
 		c.syncs.Open()
 		c.pass(2000)
 		c.failure.Store(nil)
-		c.pass(2000)
+		c.pass(5000) // the journal retries its writes, and then the creation of its next segment
 		c.require(!c.fatal.Load(), "a full disk has stopped the broker")
 		return
 	}
@@ -197,6 +200,11 @@ func (c *crowd) fault() {
 	}
 	c.kill()
 	c.noteCrash()
+	for _, l := range c.lanes() {
+		if l.lossy { // a dropped message can return behind the deliveries that followed its drop
+			clear(l.delivered)
+		}
+	}
 	c.disk = survivor
 	c.start()
 	c.audit()

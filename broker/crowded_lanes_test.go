@@ -10,9 +10,10 @@ import (
 // tenant is a vhost of a crowd. The client of its lossModel is the operator.
 type tenant struct {
 	*lossModel
-	crowd *crowd
-	name  string
-	lanes []*lane
+	crowd  *crowd
+	name   string
+	lanes  []*lane
+	laneOf map[string]*lane // by queue
 
 	maxBytes int64 // 0: unlimited
 	baseline int64 // the bytes that it had when its reserve was last renewed
@@ -32,8 +33,7 @@ type lane struct {
 
 	early, grouped, stream, delays, deduplicates bool
 
-	delivered  map[string]int    // the highest serial of a first delivery, by priority or group
-	inProgress map[string]string // the unsettled message of each group
+	delivered map[string]int // the highest serial of a first delivery, by priority or group
 }
 
 const maxPadding = 40_000 // a vhost's reserve must hold 40 of its largest messages
@@ -42,7 +42,7 @@ func (l *lane) first() string { return l.path[len(l.path)-1] }
 func (l *lane) last() string  { return l.path[0] }
 
 func (t *tenant) newLane() *lane {
-	l := &lane{tenant: t, args: map[string]table.Table{}, delivered: map[string]int{}, inProgress: map[string]string{}}
+	l := &lane{tenant: t, args: map[string]table.Table{}, delivered: map[string]int{}}
 	t.lanes = append(t.lanes, l)
 	return l
 }
@@ -61,6 +61,7 @@ func (l *lane) addQueue(args table.Table) string {
 	name := l.nextQueue()
 	l.queues = append(l.queues, name)
 	l.args[name] = args
+	l.laneOf[name] = l
 	text := ""
 	for _, f := range args {
 		text += fmt.Sprintf(" %s=%v", f.Name, f.Value.Any())
@@ -100,7 +101,7 @@ func (t *tenant) addRandomLane() {
 	switch {
 	case worker:
 		l.padding = maxPadding
-	case c.uses("retry loops") && t.chance(50):
+	case c.uses("retry loops") && c.has("quotas"):
 		l.addRetryLoop()
 		return
 	case c.uses("drops"):

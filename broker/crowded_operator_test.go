@@ -26,7 +26,10 @@ func (t *tenant) reviewed(action func(*Review) *Error, after func()) (undo *Tras
 	c := t.crowd
 	preview := t.dryRun(action)
 	r := &Review{MaxLost: &preview.Lost}
-	publishes := slices.ContainsFunc(c.actors(), func(a *actor) bool { return a.actorSession != nil && a.AwaitsDisk() })
+	// A preview assumes that no client publishes, but the action can free the space for a waiting message.
+	publishes := slices.ContainsFunc(c.actors(), func(a *actor) bool {
+		return a.lane.tenant == t && a.lane.lossy && a.actorSession != nil && a.AwaitsDisk()
+	})
 	r.Attach(t.Conn)
 	t.ok(action(r))
 	t.review = nil
@@ -59,7 +62,7 @@ func (c *crowd) remove() {
 			l.classic(name, l.args[name]...)
 			c.disconnect(func(a *actor) bool { return a.lane == l && a.queue == name })
 		}
-	case kind == "policy" && l.tenant != c.tenants[0]:
+	case kind == "policy" && c.has("drops") && l.tenant != c.tenants[0]:
 		l.lossy = true
 		action = l.policy(l.last(), number("max-length", oneOf[int64](c.rand, 1, 5, 1000))).Run
 	}
@@ -88,7 +91,7 @@ func (c *crowd) undo() {
 	c.pass(1100) // the trash evicts what exceeds its bounds now
 	kept := l.trashedBodies(p.filter)
 	c.log("undo %d of %s in %s: the trash has %d of %d messages", p.filter.ID, p.filter.Name, l.name, len(kept), p.messages)
-	c.reorder(kept)
+	c.reorder(kept...)
 	request := &Transfer{Browse: Browse{From: Before(StageReady), Limit: 8}}
 	restored := 0
 	for more := true; more; {
@@ -113,13 +116,15 @@ func (c *crowd) undo() {
 	c.audit()
 }
 
-func (c *crowd) reorder(bodies []string) {
+func (c *crowd) reorder(bodies ...string) {
 	for _, body := range bodies {
-		c.sent[body].unordered = true
+		if body != "" {
+			c.sent[body].unordered = true
+		}
 	}
 }
 
-// move transfers messages between two lanes. Without AllowDrops, it loses none.
+// move transfers messages between two lanes.
 func (c *crowd) move() {
 	from, to := c.randomLane(), c.randomLane()
 	if from == to || from.tenant != to.tenant || to.padding > from.padding { // a worker's jobs must be large
@@ -131,7 +136,7 @@ func (c *crowd) move() {
 		return
 	}
 	c.log("move from %s to %s in %s, drops: %t", request.Queue, request.To, from.name, request.AllowDrops)
-	c.reorder(from.bodies(func(m modelMessage) bool { return m.queue == request.Queue }))
+	c.reorder(from.bodies(func(m modelMessage) bool { return m.queue == request.Queue })...)
 	from.reviewed(func(*Review) *Error {
 		_, e := from.Transfer(new(request))
 		return e

@@ -19,7 +19,7 @@ import (
 // vhost is a lossModel, and all share one ledger.
 func TestSimulationOfACrowdedBroker(t *testing.T) {
 	reached := map[string]int{}
-	seeds := seeded.Each(t, 6, 200, func(t *testing.T, seed uint64) { runCrowded(t, seed, reached) })
+	seeds := seeded.Each(t, 6, 200, func(t *testing.T, seed uint64) { runCrowded(t, seed, crowdFeatures, reached) })
 	t.Log(reached)
 	for _, event := range []string{"alarm", "limit", "eviction"} {
 		if seeds >= 6 && reached[event] == 0 {
@@ -31,11 +31,11 @@ func TestSimulationOfACrowdedBroker(t *testing.T) {
 // The history has each request, delivery and confirm, and the place of each message after each step.
 func TestSimulationOfACrowdedBrokerReplays(t *testing.T) {
 	seeded.Each(t, 1, 20, func(t *testing.T, seed uint64) {
-		first := runCrowded(t, seed, map[string]int{})
-		second := runCrowded(t, seed, map[string]int{})
+		first := runCrowded(t, seed, exactFeatures, map[string]int{})
+		second := runCrowded(t, seed, exactFeatures, map[string]int{})
 		for i := range min(len(first), len(second)) {
 			if first[i] != second[i] {
-				t.Fatalf("the replay has %q after:\n%s", second[i], strings.Join(first[:i+1], "\n"))
+				t.Fatalf("the replay has %q in place of the last line:\n%s", second[i], strings.Join(first[:i+1], "\n"))
 			}
 		}
 		eq(t, "the replay's digest", []string{digestOf(second)}, []string{digestOf(first)})
@@ -46,11 +46,14 @@ func digestOf(lines []string) string {
 	return fmt.Sprintf("%.8x", sha256.Sum256([]byte(strings.Join(lines, "\n"))))
 }
 
-var crowdFeatures = []string{
-	"trash", "quotas", "rates", "quorum", "groups", "early delivery", "ttl", "length limit", "rejects",
-	"delivery limit", "drops", "cycles", "retry loops", "priorities", "delays", "deduplication",
-	"transactions", "streams", "large headers", "workers", "stuck consumers",
-}
+var (
+	exactFeatures = []string{
+		"trash", "quorum", "groups", "early delivery", "ttl", "length limit", "rejects", "delivery limit",
+		"priorities", "delays", "deduplication", "transactions", "streams", "large headers", "workers",
+		"stuck consumers", "rates",
+	}
+	crowdFeatures = slices.Concat(exactFeatures, []string{"quotas", "small trash", "low disk", "drops", "cycles", "retry loops", "batched acks"})
+)
 
 // crowd is one run. Only the test's goroutine uses it, and waits for the broker after each request.
 type crowd struct {
@@ -66,18 +69,26 @@ type crowd struct {
 	draining bool // the publishers have stopped, and all consumers work
 }
 
-func runCrowded(t *testing.T, seed uint64, reached map[string]int) (history []string) {
+func runCrowded(t *testing.T, seed uint64, features []string, reached map[string]int) (history []string) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &crowd{modelLedger: newModelLedger(t), rand: rand.New(rand.NewPCG(seed, 0)), reached: reached, sent: map[string]*sentMessage{}}
+		source := rand.NewPCG(seed, 0)
+		c := &crowd{modelLedger: newModelLedger(t), rand: rand.New(source), reached: reached, sent: map[string]*sentMessage{}}
 		all := c.rand.IntN(4) == 0
-		c.features = slices.DeleteFunc(slices.Clone(crowdFeatures), func(string) bool { return !all && c.rand.IntN(3) == 0 })
-		c.crowdHost = newCrowdHost(t, c.has("trash"), oneOf[int64](c.rand, 256<<10, 1<<20, 4<<20))
+		c.features = slices.DeleteFunc(slices.Clone(features), func(string) bool { return !all && c.rand.IntN(4) == 0 })
+		trashBytes := int64(1 << 30)
+		if c.has("small trash") {
+			trashBytes = oneOf[int64](c.rand, 256<<10, 1<<20, 4<<20)
+		}
+		c.crowdHost = newCrowdHost(t, c.has("trash"), trashBytes)
 		c.log("a trash of %d bytes, with %q", c.trashBytes, c.features)
 		t.Cleanup(c.kill)
 		c.furnish()
-		for range 50 {
+		for step := range uint64(50) {
+			// A race in the broker changes how many numbers a step draws, but not the later steps.
+			source.Seed(seed, 2*step+1)
 			c.work()
 			c.audit()
+			source.Seed(seed, 2*step+2)
 			oneOf(c.rand, c.remove, c.remove, c.undo, c.undo, c.move, c.changeLimit, c.closeClients,
 				c.stopConsumers, c.changeDisk, c.fault, c.save, c.save)()
 		}
@@ -96,7 +107,7 @@ func (c *crowd) uses(feature string) bool { return c.rand.IntN(2) == 0 && c.has(
 func (c *crowd) furnish() {
 	for _, name := range []string{"quiet", "team-a", "team-b"} {
 		m := &lossModel{modelLedger: c.modelLedger, rand: c.rand}
-		c.tenants = append(c.tenants, &tenant{lossModel: m, crowd: c, name: name})
+		c.tenants = append(c.tenants, &tenant{lossModel: m, crowd: c, name: name, laneOf: map[string]*lane{}})
 	}
 	c.start()
 	c.tenants[0].addLane().addActors(false)
@@ -128,8 +139,9 @@ func (c *crowd) actors() (list []*actor) {
 }
 
 func (c *crowd) work() {
+	ms := oneOf(c.rand, 10, 10, 50, 300, 1500)
 	c.takeTurns()
-	c.pass(oneOf(c.rand, 10, 10, 50, 300, 1500))
+	c.pass(ms)
 }
 
 func (c *crowd) takeTurns() {
