@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/firemq/firemq/broker/internal/trash"
 	"github.com/firemq/firemq/broker/message"
@@ -29,6 +30,7 @@ type crowdHost struct {
 	failure   atomic.Pointer[func(vfs.Op) error]
 	fatal     atomic.Bool
 
+	diskChanged time.Time
 	memoryAlarm bool
 	scarce      bool // an alarm or a nearly full disk has affected all vhosts since the last audit
 	syncedUpTo  int  // while syncs wait, the number of messages that were sent before; otherwise -1
@@ -140,6 +142,7 @@ func (c *crowd) changeDisk() {
 	c.memoryAlarm = c.rand.IntN(8) == 0
 	c.log("%d bytes are free; memory alarm: %t", free, c.memoryAlarm)
 	c.capacity.Store(c.disk.Used() + free)
+	c.diskChanged = time.Now()
 	c.raiseAlarms()
 }
 
@@ -153,7 +156,10 @@ func (c *crowd) raiseAlarms() {
 	c.settle()
 }
 
-func (h *crowdHost) isScarce() bool { return h.memoryAlarm || h.freeSpace() < ampleDisk/2 }
+// isScarce lasts until the trash has sampled the free space, which it does once a second.
+func (h *crowdHost) isScarce() bool {
+	return h.memoryAlarm || h.freeSpace() < ampleDisk/2 || time.Since(h.diskChanged) <= time.Second
+}
 
 // fault stalls the disk while the clients work, and then keeps all of that work or none. The part that a
 // torn commit keeps would depend on the scheduler, so TestSimulation covers those.

@@ -97,6 +97,9 @@ func (t *tenant) addRandomLane() {
 	case c.uses("priorities") && args == nil:
 		args = append(args, number("x-max-priority", 9))
 	}
+	if c.uses("delayed retries") {
+		args = append(args, word("x-delayed-retry-type", "all"), number("x-delayed-retry-min", 700))
+	}
 	worker := c.uses("workers")
 	switch {
 	case worker:
@@ -104,6 +107,9 @@ func (t *tenant) addRandomLane() {
 	case c.uses("retry loops") && c.has("quotas"):
 		l.addRetryLoop()
 		return
+	case c.uses("at-least-once") && t.chance(50):
+		l.path = []string{l.addQueue(append(args, number("x-max-length", 3), word("x-overflow", "reject-publish")))}
+		l.addStage("at-least-once")
 	case c.uses("drops"):
 		l.lossy = true
 		args = append(args, t.randomLimits("x-")...)
@@ -142,6 +148,8 @@ func (l *lane) addStage(kind string) {
 		args = append(args, number("x-message-ttl", oneOf[int64](l.rand, 0, 200, 3000)))
 	case "length limit":
 		args = append(args, number("x-max-length", oneOf[int64](l.rand, 0, 5)), number("x-message-ttl", 3000))
+	case "at-least-once":
+		args = atLeastOnceTo(l.first(), word("x-queue-type", "quorum"), number("x-message-ttl", 200))
 	case "rejects":
 		l.addActor((*actor).rejectAll, l.nextQueue())
 	case "delivery limit":

@@ -102,7 +102,7 @@ func (c *crowd) undo() {
 		restored += r.Done
 		p.messages -= r.Done
 		request.From = r.Next
-		more = r.More && e == nil && r.Failed == 0
+		more = r.More && e == nil && r.Failed == 0 && l.chance(85) // a fault can precede the rest
 		if !r.More && e == nil && r.Failed == 0 {
 			m := cmp.Or(r.missing, new(trash.Missing))
 			c.require(m.Messages == p.messages || m.AtLeast && m.Messages < p.messages, "report: the undo leaves %d messages missing", p.messages)

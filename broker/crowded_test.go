@@ -50,9 +50,9 @@ var (
 	exactFeatures = []string{
 		"trash", "quorum", "groups", "early delivery", "ttl", "length limit", "rejects", "delivery limit",
 		"priorities", "delays", "deduplication", "transactions", "streams", "large headers", "workers",
-		"stuck consumers", "rates",
+		"stuck consumers", "rates", "delayed retries",
 	}
-	crowdFeatures = slices.Concat(exactFeatures, []string{"quotas", "small trash", "low disk", "drops", "cycles", "retry loops", "batched acks"})
+	crowdFeatures = slices.Concat(exactFeatures, []string{"quotas", "small trash", "low disk", "drops", "cycles", "at-least-once", "retry loops", "batched acks"})
 )
 
 // crowd is one run. Only the test's goroutine uses it, and waits for the broker after each request.
@@ -117,6 +117,9 @@ func (c *crowd) furnish() {
 		}
 		if c.has("quotas") {
 			t.setLimit(quota.MaxBytes, oneOf(c.rand, 200<<10, 1<<20))
+		}
+		if c.has("quotas") && t.chance(25) {
+			t.setLimit(quota.PrefixBytes+oneOf(c.rand, t.queues...), 100<<10)
 		}
 		if c.uses("rates") {
 			t.setLimit(quota.MaxRate, 20)
