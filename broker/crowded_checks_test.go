@@ -118,7 +118,8 @@ func (a *actor) checkDelivery(body string) {
 	}
 }
 
-// checkProgress ends the faults and the publishers. All queues must then drain without an operator.
+// checkProgress ends the faults and the publishers. All queues must then drain without an operator,
+// except a retry queue, which stores more than it frees.
 func (c *crowd) checkProgress() {
 	c.log("the faults end")
 	c.capacity.Store(ampleDisk)
@@ -129,7 +130,8 @@ func (c *crowd) checkProgress() {
 		var waiting []string
 		for _, t := range c.tenants {
 			for _, name := range t.queues {
-				if q := t.find(name); !q.IsStream() && q.Contents().Messages.Total() > 0 {
+				l := t.laneOf[name]
+				if !l.stream && name != l.retryQueue && t.find(name).Contents().Messages.Total() > 0 {
 					waiting = append(waiting, name+" in "+t.name)
 				}
 			}

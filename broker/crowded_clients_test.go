@@ -122,10 +122,10 @@ func (a *actor) publishSome() {
 		switch {
 		case c.draining, a.actorSession == nil:
 		case !a.mayPublish():
-			l.require(l.tenant != c.tenants[0] || c.b.Alarmed(), "isolation: the quiet vhost is blocked")
+			l.require(l.tenant != c.tenants[0] || c.scarce, "isolation: the quiet vhost is blocked")
 		case l.deduplicates && a.repeatable != "" && l.chance(20):
 			a.publish(l, a.repeatable)
-		case l.retries && l.chance(20):
+		case l.retryQueue != "" && l.chance(20):
 			a.publish(l, "")
 		default:
 			a.publishNew(l)

@@ -26,10 +26,10 @@ type lane struct {
 	args   map[string]table.Table
 	actors []*actor
 
-	lossy     bool // a rule may remove its messages
-	unordered bool
-	retries   bool // messages without a body multiply in a retry loop
-	padding   int  // bytes of a header
+	lossy      bool // a rule may remove its messages
+	unordered  bool
+	retryQueue string // if set, messages without a body multiply through it
+	padding    int    // bytes of a header
 
 	early, grouped, stream, delays, deduplicates bool
 
@@ -162,13 +162,12 @@ func (l *lane) addStage(kind string) {
 
 // addRetryLoop returns rejected messages through a fanout exchange, which doubles them.
 func (l *lane) addRetryLoop() {
-	l.retries = true
 	l.grouped = false
 	exchange := l.nextQueue()
 	l.ok(l.DeclareExchange(&ExchangeDeclare{Name: exchange, Type: "fanout", Durable: true}))
-	retry := l.addQueue(table.Table{number("x-message-ttl", 50), word("x-dead-letter-exchange", exchange)})
+	l.retryQueue = l.addQueue(table.Table{number("x-message-ttl", 50), word("x-dead-letter-exchange", exchange)})
 	for range 2 {
-		l.path = []string{l.addQueue(deadLetterTo(retry, l.randomType()...))}
+		l.path = []string{l.addQueue(deadLetterTo(l.retryQueue, l.randomType()...))}
 		l.ok(l.BindQueue(l.last(), exchange, "", nil))
 		l.addActor((*actor).acknowledge, l.last())
 	}

@@ -17,7 +17,7 @@ type pastRemoval struct {
 
 // randomLane omits streams, which are not purged, and retry loops, whose copies the ledger ignores.
 func (c *crowd) randomLane() *lane {
-	return oneOf(c.rand, slices.DeleteFunc(c.lanes(), func(l *lane) bool { return l.stream || l.retries })...)
+	return oneOf(c.rand, slices.DeleteFunc(c.lanes(), func(l *lane) bool { return l.stream || l.retryQueue != "" })...)
 }
 
 // reviewed runs an action, whose preview must cover the messages that it takes out of the queues.
