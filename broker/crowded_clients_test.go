@@ -191,6 +191,8 @@ func (a *actor) readConfirms() {
 	if a.actorSession == nil {
 		return
 	}
+	a.peer.mu.Lock()
+	defer a.peer.mu.Unlock()
 	l := a.lane
 	for _, event := range a.sink.events {
 		var seq uint64

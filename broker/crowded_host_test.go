@@ -86,8 +86,7 @@ func (c *crowd) start() {
 		c.save()
 	}
 	for _, t := range c.tenants {
-		t.testNode = &testNode{test: c.t, client: connectTo(c.t, b, t.name)}
-		t.renewReserve()
+		t.connect()
 	}
 	c.raiseAlarms()
 }

@@ -38,6 +38,11 @@ type lane struct {
 
 const maxPadding = 40_000 // a vhost's reserve must hold 40 of its largest messages
 
+func (t *tenant) connect() {
+	t.testNode = &testNode{test: t.crowd.t, client: connectTo(t.crowd.t, t.crowd.b, t.name)}
+	t.renewReserve()
+}
+
 func (l *lane) first() string { return l.path[len(l.path)-1] }
 func (l *lane) last() string  { return l.path[0] }
 

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"github.com/firemq/firemq/broker/internal/trash"
@@ -114,6 +115,29 @@ func (c *crowd) undo() {
 	c.require(restored+left == len(kept), "loss: of %d messages, the undo has restored %d and left %d", len(kept), restored, left)
 	l.renewReserve() // a restore can exceed the limit
 	c.audit()
+}
+
+// replaceVHost deletes a vhost and restores it, if the trash has room for all of it.
+func (c *crowd) replaceVHost() {
+	t := oneOf(c.rand, c.tenants...)
+	if !c.hasTrash || c.has("small trash") || c.scarce {
+		return
+	}
+	c.log("delete and restore %s", t.name)
+	c.disconnect(func(a *actor) bool { return a.lane.tenant == t })
+	c.audit()
+	c.reorder(slices.Collect(maps.Keys(t.messages))...)
+	t.Close()
+	t.ok(c.b.DeleteVHost(t.name))
+	c.pass(150)
+	for more := true; more; {
+		r, e := c.b.trash.RestoreVHost(t.name, 0, nil)
+		c.require(e == nil && r.missing == nil, "the restore has returned %v, and misses %v", e, r.missing)
+		more = r.More
+	}
+	t.connect()
+	c.settle()
+	c.reconcileAll(t) // a full queue leaves messages in the trash
 }
 
 func (c *crowd) reorder(bodies ...string) {

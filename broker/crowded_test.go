@@ -90,7 +90,7 @@ func runCrowded(t *testing.T, seed uint64, features []string, reached map[string
 			c.audit()
 			source.Seed(seed, 2*step+2)
 			oneOf(c.rand, c.remove, c.remove, c.undo, c.undo, c.move, c.changeLimit, c.closeClients,
-				c.stopConsumers, c.changeDisk, c.fault, c.save, c.save)()
+				c.stopConsumers, c.changeDisk, c.fault, c.save, c.replaceVHost)()
 		}
 		c.checkProgress()
 		history = c.history
