@@ -31,3 +31,27 @@ func TestHelpGroupsFlagsBySection(t *testing.T) {
 		t.Errorf("the help of pub lists the broker's settings:\n%s", sub)
 	}
 }
+
+func TestShortHelpGuides(t *testing.T) {
+	got := runWith(t.Context(), nil, "", "-h")
+	if lines := strings.Count(got.out, "\n"); got.status != 0 || lines > 50 {
+		t.Errorf("-h has the status %d and %d lines", got.status, lines)
+	}
+	for _, want := range []string{"First steps:", "\n  ctl ", "\n  doctor ", "rabbitmqctl", "(default 5672)", "firemq --help"} {
+		if !strings.Contains(got.out, want) {
+			t.Errorf("-h lacks %q:\n%s", want, got.out)
+		}
+	}
+	for line := range strings.Lines(got.out) {
+		if len(line) > 101 {
+			t.Errorf("this line exceeds 100 columns: %s", line)
+		}
+	}
+	for _, pair := range [][2]string{{"help", "--help"}, {"-h --help", "--help"}, {"pub -h", "pub --help"}} {
+		a := runWith(t.Context(), nil, "", strings.Fields(pair[0])...)
+		b := runWith(t.Context(), nil, "", strings.Fields(pair[1])...)
+		if a.out != b.out {
+			t.Errorf("firemq %s differs from firemq %s", pair[0], pair[1])
+		}
+	}
+}

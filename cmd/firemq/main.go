@@ -86,6 +86,7 @@ func run(ctx context.Context, t terminal, args []string) int {
 		return runTool(ctx, t, args[0], args[1:]) // all of its line is RabbitMQ's: cobra must not read it
 	}
 	root := newRoot(t)
+	shortenHelp(root, args)
 	root.SetArgs(append([]string{}, args...)) // nil would be the process's own arguments
 	err := root.ExecuteContext(ctx)
 	if err == nil {
@@ -133,6 +134,12 @@ func newRoot(t terminal) *cobra.Command {
 		}
 	}
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
+		// After a misspelt command, the flags of the intended one are unknown too.
+		if typed := c.Flags().Args(); c.HasSubCommands() && len(typed) > 0 {
+			if unknown := c.ValidateArgs(typed); unknown != nil {
+				return unknown
+			}
+		}
 		if e, ok := errors.AsType[*pflag.NotExistError](err); ok && e.GetSpecifiedShortnames() == "" {
 			var names []string
 			c.Flags().VisitAll(func(f *pflag.Flag) { names = append(names, f.Name) })

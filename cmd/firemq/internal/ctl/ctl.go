@@ -65,7 +65,7 @@ Use --json for machine-readable output.`,
   firemq ctl declare-queue orders --arg x-message-ttl=60000
   firemq ctl bind events orders --key 'order.*'
   firemq ctl export definitions.json`,
-		Args: noArgs,
+		Args: refuseUnknownVerb,
 		RunE: func(c *cobra.Command, _ []string) error {
 			return usagef("missing command: see %s --help", c.CommandPath())
 		},

@@ -159,10 +159,13 @@ func sameJSON(a, b map[string]any) bool {
 
 func (x *ctl) policyVerbs() []*cobra.Command {
 	set := x.setPolicyVerb("set-policy", "Set a policy", "policy", &ops.PutPolicy)
+	set.Example = `  firemq ctl set-policy orders '^orders\.' '{"max-length":10000,"overflow":"reject-publish"}' --apply-to queues
+  firemq ctl set-policy week '^events$' '{"max-age":"7D"}' --apply-to streams --dry-run`
 	remove := x.verb("delete-policy POLICY", "Delete a policy", func(a []string) error {
 		return x.destroy(ops.DeletePolicy.At(x.vhost, a[0]), "policy %s deleted", printable(a[0]))
 	})
 	setOperator := x.setPolicyVerb("set-operator-policy", "Set queue limits that users cannot raise", "operator policy", &ops.PutOperatorPolicy)
+	setOperator.Example = `  firemq ctl set-operator-policy cap '.*' '{"max-length":1000000}' --apply-to queues --dry-run`
 	clearOperator := x.verb("clear-operator-policy OPERATOR-POLICY", "Delete an operator policy", func(a []string) error {
 		return x.destroy(ops.DeleteOperatorPolicy.At(x.vhost, a[0]), "operator policy %s cleared", printable(a[0]))
 	})
@@ -172,14 +175,21 @@ func (x *ctl) policyVerbs() []*cobra.Command {
 func (x *ctl) setPolicyVerb(name, short, noun string, put *ops.Op[ops.PolicyChange, ops.None]) *cobra.Command {
 	var priority int
 	var applyTo, semantics string
+	operator := put == &ops.PutOperatorPolicy
 	set := x.verb(name+" NAME PATTERN DEFINITION", short+"; DEFINITION is a JSON object", func(a []string) error {
 		var def map[string]any
 		if err := api.Decode([]byte(a[2]), &def); err != nil || def == nil {
 			return usagef("the definition %s is not a JSON object", a[2])
 		}
 		body := ops.PolicyChange{Pattern: a[1], Definition: def, Priority: priority, ApplyTo: applyTo, Semantics: semantics}
-		return x.destroy(put.With(body, x.vhost, a[0]), "%s %s set", noun, printable(a[0]))
+		err := x.destroy(put.With(body, x.vhost, a[0]), "%s %s set", noun, printable(a[0]))
+		return explainPolicyKeys(err, def, operator)
 	})
+	set.Long = short + `.
+
+PATTERN is a regular expression. It can match any part of a name, so anchor it with ^ and $.
+DEFINITION is a JSON object with any of these keys:
+` + describePolicyKeys(operator)
 	set.Flags().IntVar(&priority, "priority", 0, "if several policies match, the highest priority applies")
 	set.Flags().StringVar(&applyTo, "apply-to", "all", "objects that the policy applies to: all, queues, classic_queues, quorum_queues, streams or exchanges")
 	set.Flags().StringVar(&semantics, "semantics", "",
