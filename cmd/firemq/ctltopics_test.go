@@ -25,7 +25,7 @@ func TestBulkVerbs(t *testing.T) {
 	s := newTrashScript(t)
 	s.want(0, "declare-queue q2")
 	s.want(0, "declare-queue q3 --arg x-queue-type=stream")
-	s.want(0, "purge-queues q --dry-run", "2 queues selected, 1 skipped (streams).", "3 messages would be lost")
+	s.want(0, "purge-queues q --dry-run", "2 queues selected, 1 skipped (streams).", "3 messages would be removed")
 	s.want(1, "purge-queues q --max-lost 2")
 	s.want(1, "trash restore q.*", "add --pattern")
 	s.undo(s.want(0, "purge-queues q", "2 queues purged"), "3 messages restored")

@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/firemq/firemq/cmd/firemq/internal/console"
 	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
@@ -35,7 +36,11 @@ func (x *ctl) bulkVerb(name, short, participle string, op *ops.Op[ops.QueuePatte
 		if err := apiclient.Decode(p, &result); err != nil {
 			return err
 		}
-		return x.say("%s %s%s; messages lost: %d", count(result.Done, "queue"), participle, formatSkipped(&result), result.Lost)
+		label := "lost" // scripts parse this line
+		if console.IsTerminal(x.t.out) {
+			label = fate(x.undo)
+		}
+		return x.say("%s %s%s; messages %s: %d", count(result.Done, "queue"), participle, formatSkipped(&result), label, result.Lost)
 	})
 	c.Long = short + ".\n\nThe expression can match any part of a name, so anchor it with ^ and $. Streams and exclusive queues are skipped."
 	c.Example = fmt.Sprintf(`  firemq ctl %s '^tmp\.' --dry-run`, name)

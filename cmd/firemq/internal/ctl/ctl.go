@@ -523,7 +523,7 @@ func (x *ctl) brokerVerbs() []*cobra.Command {
 			in.AllowDrops = ops.Set(allowDrops)
 		}
 		// The requeue follows the response, so the loss is a prediction.
-		return x.destroyAs("up to %s may be lost\n", ops.CloseConnection.With(in, a[0]), "connection %s closed", printable(a[0]))
+		return x.destroyAs("up to %s may be %s\n", ops.CloseConnection.With(in, a[0]), "connection %s closed", printable(a[0]))
 	})
 	closeConnection.Flags().StringVar(&reason, "reason", "", "reason to send to the client")
 	closeConnection.Flags().BoolVar(&allowDrops, "allow-drops", false, "close although queues drop requeued messages, which is the broker's default; =false refuses such a close")

@@ -35,7 +35,7 @@ func (p *pick) flags(c *cobra.Command) {
 	f.StringArrayVarP(&p.headers, "header", "H", nil, "match a header by `name=value`, or by name alone; repeatable")
 	f.StringArrayVar(&p.properties, "property", nil, "match a property such as content_type or message_id, as `name=value`; repeatable")
 	f.StringVar(&p.sourceQueue, "source-queue", "", "match messages that were last dead-lettered from this `queue`")
-	f.StringVar(&p.reason, p.reasonFlag, "", "match dead letters by their last `reason`: rejected, expired, maxlen or delivery_limit")
+	f.StringVar(&p.reason, p.reasonFlag, "", "match dead letters by their last `reason`: rejected, expired, maxlen (or max_length) or delivery_limit")
 	f.Var(&p.olderThan, "older-than", "minimum time in the queue, in seconds or such as 500ms, 12m, 48h or 7d")
 	f.Var(&p.newerThan, "newer-than", "maximum time in the queue")
 	f.BoolVar(&p.regex, "regex", false, "treat the key, body, source queue, reason and values as regular expressions (RE2)")
@@ -92,10 +92,20 @@ func (p *pick) refuseRepeats() error {
 	return nil
 }
 
+// The header x-death and the trash have different names for a drop at a length limit. Every flag
+// accepts both.
+const (
+	deathLengthReason = "maxlen"
+	trashLengthReason = "max_length"
+)
+
 // checkReason refuses a misspelt reason, which would look like an empty group. A publisher can write
 // any other reason into x-death, and --regex selects that.
 func (p *pick) checkReason() error {
-	known := []string{"rejected", "expired", "maxlen", "delivery_limit"}
+	if p.reason == trashLengthReason && !p.regex {
+		p.reason = deathLengthReason
+	}
+	known := []string{"rejected", "expired", deathLengthReason, "delivery_limit"}
 	if p.reason == "" || p.regex || slices.Contains(known, p.reason) {
 		return nil
 	}

@@ -59,7 +59,7 @@ func (x *ctl) importVerb() *cobra.Command {
 		return x.loaded(api.Warnings(header.Values(api.WarningHeader)), api.Warnings(header.Values(api.NoteHeader)))
 	})
 	x.destructive(load)
-	load.Flag("dry-run").Usage = "print a compatibility report and the messages that would be lost, and change nothing"
+	load.Flag("dry-run").Usage = "print a compatibility report and the messages that would be removed or lost, and change nothing"
 	load.Flags().BoolVar(&strict, "strict", false, "refuse definitions that contain anything unsupported")
 	return load
 }

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	dryRunUsage    = "show the effects and the messages that would be lost, and change nothing"
+	dryRunUsage    = "show the effects and the messages that would be removed or lost, and change nothing"
 	nothingChanged = "Dry run: nothing was changed."
 )
 
@@ -30,7 +30,7 @@ var (
 // destructive adds --dry-run and --max-lost to a verb, which must make its change with perform.
 func (x *ctl) destructive(c *cobra.Command) *cobra.Command {
 	c.Flags().BoolVar(&x.dryRun, "dry-run", false, dryRunUsage)
-	c.Flags().UintVar(&x.maxLost, api.MaxLostParameter, 0, "fail and change nothing if more than `N` messages would be lost")
+	c.Flags().UintVar(&x.maxLost, api.MaxLostParameter, 0, "fail and change nothing if more than `N` messages would be removed to the trash or lost")
 	run := c.RunE
 	c.RunE = func(c *cobra.Command, args []string) error {
 		err := run(c, args)
@@ -47,10 +47,23 @@ func (x *ctl) guarded() bool { return x.c.Flags().Changed(api.MaxLostParameter) 
 // destroy is change for a destructive verb. The loss goes to standard error, because scripts compare
 // the line on standard output.
 func (x *ctl) destroy(call ops.Call, said string, args ...any) error {
-	return x.destroyAs("%s lost\n", call, said, args...)
+	return x.destroyAs("%s %s\n", call, said, args...)
 }
 
-// destroyAs is destroy with a format for the loss, which gets a text such as "2 messages".
+// fate says what an action does to its messages: "removed" if the trash keeps them, and otherwise
+// "lost". An undo with limits does not say how many the trash keeps.
+func fate(u *api.Undo) string {
+	switch {
+	case u == nil || !u.Possible:
+		return "lost"
+	case len(u.Limits) > 0:
+		return "removed or lost"
+	}
+	return "removed"
+}
+
+// destroyAs is destroy with a format for the loss. The format gets a text such as "2 messages", and
+// their fate.
 func (x *ctl) destroyAs(loss string, call ops.Call, said string, args ...any) error {
 	_, header, err := x.perform(call)
 	if err != nil {
@@ -65,7 +78,7 @@ func (x *ctl) destroyAs(loss string, call ops.Call, said string, args ...any) er
 	}
 	err = x.say(said, args...)
 	if lost > 0 {
-		fmt.Fprintf(x.t.err, loss, count(lost, "message"))
+		fmt.Fprintf(x.t.err, loss, count(lost, "message"), fate(console.UndoOf(header)))
 	}
 	return err
 }
@@ -115,7 +128,7 @@ func (x *ctl) checkMaxLost(p *api.Preview) error {
 		return errors.New("the loss cannot be counted: omit --max-lost to accept it")
 	}
 	if lost := p.Lost - p.Expired; x.guarded() && uint(lost) > x.maxLost {
-		return fmt.Errorf("%s would be lost, but --max-lost is %d", count(lost, "message"), x.maxLost)
+		return fmt.Errorf("%s would be %s, but --max-lost is %d", count(lost, "message"), fate(p.Undo), x.maxLost)
 	}
 	return nil
 }
@@ -140,10 +153,13 @@ func formatPreview(p *api.Preview) string {
 	if p.Queues != nil {
 		fmt.Fprintf(&b, "%s selected%s.\n", count(p.Queues.Done, "queue"), formatSkipped(p.Queues))
 	}
-	if p.Uncounted {
+	switch {
+	case p.Uncounted:
 		fmt.Fprintln(&b, "The loss is unknown, and at least", count(p.Lost, "message")+".")
-	} else {
-		fmt.Fprintln(&b, count(p.Lost, "message"), "would be lost.")
+	case p.Lost == 0:
+		fmt.Fprintln(&b, "0 messages would be lost.")
+	default:
+		fmt.Fprintf(&b, "%s would be %s.\n", count(p.Lost, "message"), fate(p.Undo))
 	}
 	if p.AtRisk > 0 {
 		fmt.Fprintln(&b, count(p.AtRisk, "more message"), "can be lost later.")

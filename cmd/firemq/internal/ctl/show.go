@@ -254,6 +254,13 @@ func (x *ctl) showVerbs() []*cobra.Command {
 		}
 		return x.show(p, l.columns)
 	})
+	list.Long = list.Short + `.
+
+These columns differ in their units:
+
+  STORED  the number of messages in a stream or topic
+  BYTES   the stored bytes of those messages
+  SIZE    the stored bytes of a queue or vhost, which are the bodies with their properties`
 	list.Flags().BoolVarP(&allVHosts, "all-vhosts", "A", false, "list the objects of every vhost")
 	list.Flags().StringVar(&sort, "sort", "", "sort by this `column`, or queues by depth; counts sort largest first")
 	return []*cobra.Command{

@@ -38,8 +38,13 @@ func (p *trashPick) flags(c *cobra.Command) {
 	f := c.Flags()
 	p.idFlag(c)
 	f.BoolVar(&p.Held, "held", false, "SOURCE is an exchange that held the messages")
-	f.Func("reason", "select by the `reason` of the removal: purged, deleted, rejected, expired, max_length, delivery_limit, unroutable or acknowledged",
-		func(text string) error { return setOnce(&p.Cause, text) })
+	f.Func("reason", "select by the `reason` of the removal: purged, deleted, rejected, expired, max_length (or maxlen), delivery_limit, unroutable or acknowledged",
+		func(text string) error {
+			if text == deathLengthReason {
+				text = trashLengthReason
+			}
+			return setOnce(&p.Cause, text)
+		})
 	f.Func("since", "select removals from this `time`, in RFC 3339, as a date in UTC or as an age such as 2h", timeSetter(&p.Since, 0))
 	f.Func("until", "select removals up to this `time`", timeSetter(&p.Until, 24*time.Hour-time.Second))
 }
@@ -107,6 +112,7 @@ func (x *ctl) listTrashVerb() *cobra.Command {
 		}
 		return x.printTrash(&list)
 	})
+	c.Long = c.Short + ".\n\nFor a queue, SIZE counts only body bytes. The SIZE of list queues also includes properties."
 	entries.flags(c)
 	c.Flags().IntVar(&q.Count, "count", 100, "maximum number of entries")
 	return c

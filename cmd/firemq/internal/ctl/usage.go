@@ -27,7 +27,8 @@ func (x *ctl) usageVerb() *cobra.Command {
 	c.Long = c.Short + `.
 With --vhost, it shows that vhost's largest objects.
 
-STORED counts each queue's copy of a message, in memory or on disk. The limit max-bytes applies to it.
+STORED is the bytes of each queue's copy of a message, with its properties, in memory or on disk.
+The limit max-bytes applies to it, and list queues shows it as SIZE.
 DISK is the share of the data directory, which has one copy for all queues.`
 	c.Example = "  firemq ctl usage\n  firemq ctl usage --vhost shop --top 100"
 	c.Flags().IntVar(&top, "top", 0, "maximum `count` of vhosts and of users (default all), or with --vhost of objects (default 20)")
