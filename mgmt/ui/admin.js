@@ -173,7 +173,7 @@ function vhosts(ctx, name) {
       { title: "Tags", cell: (v) => badgeList(v.tags.map((t) => badge(t, "Tag"))) },
       { title: "Ready", phone: true, sort: "messages_ready", num: true, cell: (v) => num(v.messages_ready - (v.messages_stored ?? 0)) },
       count("Unacked", "messages_unacknowledged"),
-      { title: "Size", sort: "stored_bytes", num: true, cell: (v) => anchor(bytes(v.stored_bytes), "usage", v.name) },
+      { title: "Stored bytes", sort: "stored_bytes", num: true, cell: (v) => anchor(bytes(v.stored_bytes), "usage", v.name) },
       count("Queues", "queue_count"),
       count("Exchanges", "exchange_count"),
       count("Bindings", "binding_count"),
@@ -191,8 +191,8 @@ function vhost(ctx, name) {
     const [v, list, bounds] = await Promise.all([get(where, {}, signal), get(`${where}/permissions`, {}, signal), get(`/vhost-limits${path(name)}`, {}, signal)]);
     current = v;
     fill(details, facts([
-      ["Description", v.description], ["Tags", v.tags.join(", ")], ["Default queue type", v.default_queue_type || "classic"], ["Ready", num(v.messages_ready - (v.messages_stored ?? 0))], ["Stored in streams", v.messages_stored && num(v.messages_stored)], ["Unacked", num(v.messages_unacknowledged)],
-      ["Size", anchor(bytes(v.stored_bytes), "usage", name)], ["Received", bytes(v.recv_oct)], ["Sent", bytes(v.send_oct)],
+      ["Description", v.description], ["Tags", v.tags.join(", ")], ["Default queue type", v.default_queue_type || "classic"], ["Ready", num(v.messages_ready - (v.messages_stored ?? 0))], ["Messages in streams", v.messages_stored && num(v.messages_stored)], ["Unacked", num(v.messages_unacknowledged)],
+      ["Stored bytes", anchor(bytes(v.stored_bytes), "usage", name)], ["Received", bytes(v.recv_oct)], ["Sent", bytes(v.send_oct)],
     ]));
     fill(permissions, table("Permissions", permissionColumns("user"), list, "No user has access to this vhost."));
     fill(limits, limitFacts(bounds[0]?.value, "No limits."));

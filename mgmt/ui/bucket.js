@@ -50,7 +50,7 @@ export function bucketCard(b) {
       ["Kept for", duration(b.keep_seconds * 1000)],
       ["Oldest", b.oldest_point && date(b.oldest_point)],
       ["Newest", b.newest_point && date(b.newest_point)],
-      ["Stored", b.writer && bytes(b.stored_bytes)],
+      ["Stored bytes", b.writer && bytes(b.stored_bytes)],
       ["Pending", b.writer && bytes(b.pending_bytes)],
       ["Offloaded", o.segments ? bytes(o.bytes) : null],
       ["Cold reads", o.segments ? bytes(o.cold_read_bytes) : null],

@@ -115,7 +115,7 @@ export function drawLengths(chart, o, seconds, overview) {
     const stored = new Map(levels(streams?.messages_stored_details));
     return { name, points: levels(o[`${field}_details`]).map(([t, n]) => [t, n - (stored.get(t) ?? 0)]), text: num(o[field] - (streams?.messages_stored ?? 0)) };
   };
-  chart.draw(o.type === "stream" ? [line("Stored", "messages")]
+  chart.draw(o.type === "stream" ? [line("Messages", "messages")]
     : [line("Ready", "messages_ready", overview), line("Unacked", "messages_unacknowledged"), line("Total", "messages", overview)], seconds);
 }
 

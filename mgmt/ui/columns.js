@@ -31,6 +31,12 @@ export const VHOST = text("Vhost", "vhost"),
   PHONE = { phone: true },
   OPTIONAL = { class: "optional" };
 
+// Browsers have saved choices of columns under these earlier titles.
+const RENAMED = new Map([
+  ["Size", ["Stored bytes", "Body bytes"]],
+  ["Stored", ["Messages"]],
+]);
+
 /**
  * Without a saved choice, "extra" columns are hidden, and a phone shows only the first column and
  * the "phone" columns.
@@ -39,7 +45,11 @@ export const VHOST = text("Vhost", "vhost"),
  */
 export function columnChooser(list, [first, ...rest], changed) {
   const key = `firemq.columns.${list}`;
-  const saved = () => localStorage.getItem(key)?.split(",");
+  const saved = () =>
+    localStorage
+      .getItem(key)
+      ?.split(",")
+      .flatMap((title) => RENAMED.get(title) ?? title);
   const visible = () => [
     first,
     ...rest

@@ -235,6 +235,7 @@ export function browser(ctx, vhost, queue, { stream, held }) {
     count();
   };
   const browse = async (v) => {
+    if (v.reason === "max_length" && !v.use_regex) v = { ...v, reason: "maxlen" }; // the trash's spelling
     out.replaceChildren(messageTable(stream));
     fill(gaps);
     fill(more);

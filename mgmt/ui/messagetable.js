@@ -185,14 +185,14 @@ function metadata(m) {
 const COLUMNS = [
   ["Message", "nowrap"],
   ["Partition", "partition source"],
-  ["Stored", "stored optional nowrap"],
+  ["Stored at", "stored optional nowrap"],
   ["Reason", "death"],
   ["Source queue", "death source"],
   ["Dead-lettered", "death optional nowrap"],
   ["Routing key", "routing optional source"],
   ["Key", "record-key source"],
   ["Payload", "preview"],
-  ["Size", "num optional"],
+  ["Body bytes", "num optional"],
 ];
 
 /** Returns an empty table for messageRow's elements. @param {boolean} [stream] */

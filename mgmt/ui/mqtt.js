@@ -114,7 +114,7 @@ export function sessionCards(s) {
               ["QoS", w.qos],
               ["Retain", w.retain ? "yes" : "no"],
               ["Delay", duration(w.delay_interval * 1000)],
-              ["Size", bytes(w.payload_bytes)],
+              ["Body bytes", bytes(w.payload_bytes)],
             ])
           : h("p", { class: "empty" }, "No will."),
       ),
@@ -204,7 +204,7 @@ function retained(ctx) {
           h("code", {}, m.payload),
         ],
       },
-      size("Size", "payload_bytes"),
+      size("Body bytes", "payload_bytes"),
       { title: "QoS", num: true, optional: true, cell: (m) => m.qos },
       text("Publisher", "client_id", { optional: true }),
       {

@@ -69,7 +69,7 @@ export function overview(ctx) {
       tile("Connections", num(n.connections), `${compact(churn.connection_created ?? 0)} opened`, link("connections")),
       tile("Channels", num(n.channels), `${compact(churn.channel_created ?? 0)} opened`, link("channels")),
       tile("Queues", num(n.queues), `${compact(churn.queue_created ?? 0)} created`, link("queues")),
-      o.streams && tile("Stored", num(o.messages_stored ?? 0), `in ${plural(o.streams, "stream")}`, link("streams")),
+      o.streams && tile("Stream messages", num(o.messages_stored ?? 0), `in ${plural(o.streams, "stream")}`, link("streams")),
       tile("Exchanges", num(n.exchanges), null, link("exchanges")),
       tile("Consumers", num(n.consumers)));
     drawLengths(lengths, q, seconds, o);

@@ -49,6 +49,16 @@ async function fetchPreview({ method, where, body, query }, signal) {
   }
 }
 
+/**
+ * Messages that the trash keeps are removed, and not lost. An undo with limits does not say how many
+ * the trash keeps.
+ * @param {import("./undo.js").Undo} [undo]
+ */
+function fate(undo) {
+  if (!undo?.possible) return "lost";
+  return undo.limits.length > 0 ? "removed or lost" : "removed";
+}
+
 /** @param {Preview} preview @param {string[]} details */
 function describe(
   {
@@ -68,7 +78,9 @@ function describe(
       : h(
           "strong",
           { class: lost > 0 && "problem" },
-          `${lost > 0 ? plural(lost, "message") : "No messages"} will be lost.`,
+          lost > 0
+            ? `${plural(lost, "message")} will be ${fate(undo)}.`
+            : "No messages will be lost.",
         ),
     atRisk > 0 &&
       h("p", { class: "problem" }, `${plural(atRisk, "more message")} can be lost later.`),
@@ -95,7 +107,7 @@ export function previewDialog(action) {
     "label",
     { class: "inline", hidden: true },
     unlimited,
-    "Also accept the loss of messages that arrive after this preview",
+    "Also accept the removal of messages that arrive after this preview",
   );
   const permanent = h("input", {
     type: "checkbox",
@@ -167,7 +179,7 @@ export function previewDialog(action) {
       await load(values);
       offer.hidden = false;
       throw new Error(
-        "Nothing was changed, because more messages would be lost than were shown. Check the new preview and confirm again.",
+        "Nothing was changed, because more messages would be removed than were shown. Check the new preview and confirm again.",
         { cause: e },
       );
     } finally {

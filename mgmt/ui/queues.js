@@ -31,6 +31,8 @@ export const features = (q) => [
 
 const r = (q, name) => rate(q.message_stats?.[`${name}_details`]?.rate);
 
+const bodyBytes = (n) => `${bytes(n)} of bodies`;
+
 const compactionState = (c) => (c.error ? `Failing: ${c.error}` : `${plural(c.removed_messages, "message")} removed, ${bytes(c.dirty_bytes)} waiting`);
 
 /** @param {Record<string, any>} q */
@@ -85,11 +87,11 @@ export function queues(ctx) {
       VHOST,
       text("Type", "type"),
       { title: "Features", cell: (q) => badgeList(features(q)) },
-      { title: "Ready", phone: true, sort: "messages_ready", num: true, cell: (q) => (q.type === "stream" ? h("span", { class: "quiet nowrap" }, `${num(q.messages)} stored`) : num(q.messages_ready)) },
+      { title: "Ready", phone: true, sort: "messages_ready", num: true, cell: (q) => (q.type === "stream" ? h("span", { class: "quiet nowrap" }, `${num(q.messages)} in stream`) : num(q.messages_ready)) },
       count("Unacked", "messages_unacknowledged"),
       count("Delayed", "messages_delayed"),
       count("Total", "messages", { extra: true }),
-      size("Size", "stored_bytes", { hint: "Stored bytes in all states" }),
+      size("Stored bytes", "stored_bytes", { hint: "Bodies and properties of the messages in all states" }),
       { title: "Oldest", hint: "Age of the oldest ready message", sort: "oldest_message_age", num: true, cell: (q) => (q.oldest_message_age > 0 ? duration(q.oldest_message_age) : "–") },
       count("Consumers", "consumers", PHONE),
       perSecond("In", "message_stats.publish_details.rate", { hint: "Published" }),
@@ -176,9 +178,9 @@ function queue(ctx, vhost, name) {
     clients.hidden = !stream;
     if (stream) fill(clients, q.consumers !== q.kafka_consumers && card("Consumers", consumerTable(q.consumer_details)), await streamClients(q, signal));
     fill(tiles,
-      tile(stream ? "Stored" : "Ready", num(q.messages_ready), bytes(q.message_bytes_ready) + (age > 0 ? `, oldest ${duration(age)}` : "")),
-      stream ? tile("Max lag", num(q.max_offset_lag), q.max_offset_lag === 1 ? "message" : "messages") : tile("Unacked", num(q.messages_unacknowledged), bytes(q.message_bytes_unacknowledged)),
-      q.messages_delayed > 0 && tile("Delayed", num(q.messages_delayed), bytes(q.message_bytes_delayed)),
+      tile(stream ? "Messages" : "Ready", num(q.messages_ready), (stream ? `${bytes(q.message_bytes_ready)} stored` : bodyBytes(q.message_bytes_ready)) + (age > 0 ? `, oldest ${duration(age)}` : "")),
+      stream ? tile("Max lag", num(q.max_offset_lag), q.max_offset_lag === 1 ? "message" : "messages") : tile("Unacked", num(q.messages_unacknowledged), bodyBytes(q.message_bytes_unacknowledged)),
+      q.messages_delayed > 0 && tile("Delayed", num(q.messages_delayed), bodyBytes(q.message_bytes_delayed)),
       q.messages_retrying > 0 && tile("Waiting retries", num(q.messages_retrying), "included in Delayed"),
       q.messages_dlx > 0 && tile("Retained", num(q.messages_dlx), "awaiting a dead-letter retry"),
       tile("In", r(q, "publish"), `${num(q.message_stats?.publish ?? 0)} published`),
@@ -189,7 +191,8 @@ function queue(ctx, vhost, name) {
     fill(details, facts([
       ["Vhost", q.vhost], ["Type", q.type], ["Durable", q.durable ? "yes" : "no"], ["Auto-delete", q.auto_delete ? "yes" : "no"],
       ["Owner", q.owner_pid_details && anchor(q.owner_pid_details.name, "connections", q.owner_pid_details.name)],
-      ["Persistent", stream ? null : `${plural(q.messages_persistent, "message")}, ${bytes(q.message_bytes_persistent)}`],
+      ["Persistent", stream ? null : `${plural(q.messages_persistent, "message")}, ${bodyBytes(q.message_bytes_persistent)}`],
+      ["Stored bytes", bytes(q.stored_bytes)],
       ["Oldest ready message", age > 0 ? `since ${date(Date.now() - age)}` : null],
       ["Head message timestamp", q.head_message_timestamp ? date(q.head_message_timestamp * 1000) : null],
       ["Offsets", stream && q.messages ? `${num(q.first_offset)} to ${num(q.committed_offset)}` : null], ["Segments", q.segments],

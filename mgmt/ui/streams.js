@@ -32,8 +32,8 @@ const tiers = (s) =>
   bytes(s.message_bytes) + (s.offloaded_bytes ? ` (${bytes(s.local_bytes)} on disk)` : "");
 
 const FIGURES = [
-  count("Stored", "messages", PHONE),
-  { title: "Size", sort: "message_bytes", num: true, cell: tiers },
+  count("Messages", "messages", PHONE),
+  { title: "Stored bytes", sort: "message_bytes", num: true, cell: tiers },
   count("Consumers", "consumers"),
   count("Max lag", "max_offset_lag", PHONE),
 ];

@@ -1,6 +1,6 @@
 // The Trash page: removed messages and deleted objects.
 import { get, messageOf, path } from "./api.js";
-import { OPTIONAL, actionColumn, size, text } from "./columns.js";
+import { OPTIONAL, actionColumn, text } from "./columns.js";
 import {
   anchor,
   badge,
@@ -124,6 +124,9 @@ const sourceCell = (e) => [
   e.type !== "queue" && [" ", badge(e.type, "Type")],
 ];
 
+/** Streams count whole records, and not only their bodies. @param {Row} e */
+const sizeCell = (e) => [bytes(e.message_bytes), ["stream", "topic"].includes(e.type) && " stored"];
+
 /** @param {Context} ctx */
 export function trash(ctx) {
   const note = h("p", { class: "note" }),
@@ -211,7 +214,7 @@ export function trash(ctx) {
               ],
             ],
           },
-          size("Size", "message_bytes", OPTIONAL),
+          { title: "Body bytes", num: true, class: "optional", cell: sizeCell },
           { title: "Removed", class: "optional", cell: (e) => date(e.first_removed_at) },
           {
             title: "Kept for",

@@ -65,7 +65,7 @@ function ofBroker() {
           "Vhosts",
           /** @satisfies {Column[]} */ ([
             { title: "Vhost", class: "name", cell: (v) => anchor(v.name, "usage", v.name) },
-            size("Stored", "stored_bytes"),
+            size("Stored bytes", "stored_bytes"),
             {
               title: "Max bytes",
               num: true,
@@ -169,7 +169,7 @@ function ofVHost(ctx, name) {
     const v = await get(path("usage", name), { top: TOP }, signal);
     fill(
       tiles,
-      tile("Stored", bytes(v.stored_bytes), plural(v.messages, "message")),
+      tile("Stored bytes", bytes(v.stored_bytes), plural(v.messages, "message")),
       tile("Disk", bytes(v.disk_bytes), `and ${bytes(v.trash_bytes)} of trash`),
       tile("Memory", bytes(v.memory_bytes), "estimated"),
       tile("Queues", num(v.queues), plural(v.consumers, "consumer")),
@@ -189,7 +189,7 @@ function ofVHost(ctx, name) {
           { title: "Name", class: "name", cell: (o) => objectName(name, o) },
           { title: "Type", class: "optional", cell: (o) => o.type?.replace("_", " ") },
           count("Messages", "messages", OPTIONAL),
-          size("Stored", "stored_bytes"),
+          size("Stored bytes", "stored_bytes"),
           size("Disk", "disk_bytes", OPTIONAL),
           size("Memory", "memory_bytes", OPTIONAL),
           { title: "States", class: "optional", cell: states },

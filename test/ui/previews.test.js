@@ -51,7 +51,7 @@ test("a purge counts retained dead letters, and asks again if messages arrive", 
   await dialog.getByText("Nothing was changed").waitFor();
   await checkPage(page, "preview-purge");
   await publish("safe", 1);
-  await dialog.getByLabel("Also accept the loss").check();
+  await dialog.getByLabel("Also accept the removal").check();
   await button(dialog, "Purge").click();
   await toast(page, "Purged.");
   assert.equal((await api("GET", "/inventory/%2F/queues/safe")).value.total, 0);

@@ -28,7 +28,7 @@ test("the overview leads to the consumer with the largest lag", async (t) => {
   await declare(t, "work", {}, ["a"]);
   const page = await open(t);
   await page.getByText("in 2 streams").waitFor();
-  assert.deepEqual([await tile(page, "Ready"), await tile(page, "Stored")], ["1", "62"]);
+  assert.deepEqual([await tile(page, "Ready"), await tile(page, "Stream messages")], ["1", "62"]);
   await checkPage(page, "stream-overview");
 
   await page.getByText("in 2 streams").click();
@@ -47,7 +47,7 @@ test("the overview leads to the consumer with the largest lag", async (t) => {
   await checkPage(page, "stream");
 
   await page.getByRole("link", { name: "Queues" }).first().click();
-  await page.getByRole("cell", { name: "60 stored" }).waitFor();
+  await page.getByRole("cell", { name: "60 in stream" }).waitFor();
   await checkPage(page, "stream-queues");
 });
 

@@ -155,7 +155,7 @@ test("matching queues are purged and deleted with one preview and one undo", asy
 
   await button(page, "Purge matching…").click();
   assert.equal(await dialog.getByLabel("Pattern").inputValue(), "tmp\\.");
-  await dialog.getByText("2 messages will be lost.").waitFor();
+  await dialog.getByText("2 messages will be removed.").waitFor();
   await confirm("Purge");
   assert.deepEqual(await lengths(), [0, 0, 0, 1]);
   await undo();
