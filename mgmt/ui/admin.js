@@ -23,7 +23,7 @@ const PASSWORD = { name: "password", label: "Password", type: "password", requir
 export function admin(ctx) {
   const sections = [
     ctx.user.admin && ["users", "Users", users], ctx.user.admin && ["vhosts", "Vhosts", vhosts],
-    ["policies", "Policies", policies], ["shovels", "Shovels", shovels], ["federation", "Federation", federation],
+    ["shovels", "Shovels", shovels], ["federation", "Federation", federation],
     ctx.user.admin && ["acls", "Kafka ACLs", kafkaACLs], ctx.user.admin && ["definitions", "Definitions", definitions],
   ].filter(Boolean);
   const [id, , page] = sections.find(([s]) => s === ctx.rest[0]) ?? sections[0];
@@ -143,7 +143,7 @@ function user(ctx, name) {
       card("Permissions", permissions, permissionForm(ctx, { user: name })),
       card("Topic permissions", topics, button("Add topic permission", () => editTopic())),
       acls,
-      card("Limits", limits, limitForm("user", name)),
+      card("Limits", limits, limitForm("user", name, ctx.query.get("limit"))),
     ],
   };
 }
@@ -225,7 +225,7 @@ function vhost(ctx, name) {
 
 const APPLY = ["all", "queues", "classic_queues", "quorum_queues", "streams", "exchanges"];
 
-function policies(ctx) {
+export function policies(ctx) {
   const body = h("div", {}), operator = h("div", {});
   const fields = (kind, p) => [
     { name: "name", label: "Name", required: true, value: p?.name, readonly: p !== undefined },

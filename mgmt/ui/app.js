@@ -2,10 +2,11 @@
 //
 // A page is an object: title, content (nodes, made once), refresh(signal) (fetches and fills what changes) and
 // every (ms). Only the page that is shown asks the broker for anything, and only while its tab is visible.
-import { admin } from "./admin.js";
+import { admin, policies } from "./admin.js";
 import { Unreachable, call, get, login, loggedIn, loginMethods, logout, logoutOtherTabs, path, sessionExpired, shareLogin, watchLogout } from "./api.js";
 import { cluster } from "./cluster.js";
 import { channels, connections } from "./connections.js";
+import { consumers } from "./consumers.js";
 import { anchor, badge, button, capitalized, fill, h, link, quiet } from "./dom.js";
 import { exchanges } from "./exchanges.js";
 import { form } from "./form.js";
@@ -20,7 +21,9 @@ import { topics } from "./topics.js";
 import { trash } from "./trash.js";
 import { usage } from "./usage.js";
 
-const PAGES = { overview, connections, channels, exchanges, queues, streams, topics, mqtt, trash, usage, health, nodes, cluster, admin };
+const PAGES = { overview, connections, channels, consumers, exchanges, queues, streams, topics, mqtt, policies, trash, usage, health, nodes, cluster, admin };
+// Bookmarks still have the former addresses of these pages.
+const MOVED = [[/^\/admin\/policies\b/, "/policies"], [/^\/streams\/kafka\b/, "/topics/groups"]];
 const VHOST = "firemq.vhost", REFRESH = "firemq.refresh";
 const INTERVALS = [["", "Auto refresh"], ["10000", "Every 10 s"], ["30000", "Every 30 s"], ["300000", "Every 5 min"], ["0", "Paused"]];
 const EXPIRED = "The session has expired. Please log in again.";
@@ -163,14 +166,14 @@ function chooseVHost(v) {
   route();
 }
 
-const allowed = (page) => (page === "admin" ? user.policies : !["cluster", "nodes"].includes(page) || user.monitors);
+const allowed = (page) => (["admin", "policies"].includes(page) ? user.policies : !["cluster", "nodes"].includes(page) || user.monitors);
 
 // parse cuts the address "#/queues/%2F/orders?tab=messages".
 function parse() {
   const [where, query] = location.hash.slice(1).split("?");
   let parts;
   try {
-    parts = where.split("/").slice(1).map(decodeURIComponent);
+    parts = MOVED.reduce((address, [from, to]) => address.replace(from, to), where).split("/").slice(1).map(decodeURIComponent);
   } catch {
     parts = [];
   }

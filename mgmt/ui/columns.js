@@ -39,7 +39,7 @@ const RENAMED = new Map([
 
 /**
  * Without a saved choice, "extra" columns are hidden, and a phone shows only the first column and
- * the "phone" columns.
+ * the "phone" columns. A narrow window hides the columns whose minWidth it lacks.
  * @param {string} list @param {Column[]} all
  * @param {() => void} changed
  */
@@ -58,7 +58,7 @@ export function columnChooser(list, [first, ...rest], changed) {
   ];
   const choose = () => {
     const shown = visible()
-      .filter((c) => !c.optional || innerWidth > 600)
+      .filter((c) => !c.optional || innerWidth >= (c.minWidth ?? 601))
       .map((c) => c.title);
     formDialog(
       "Columns",

@@ -1,6 +1,7 @@
 // The broker's health report: its page, the count in the navigation, and panels on other pages.
 import { get } from "./api.js";
 import { badge, card, fill, h, heading, link, num, quiet } from "./dom.js";
+import { actionOf, queueOf } from "./fixlinks.js";
 
 const COLOURS = { critical: "critical", warning: "warn", note: "" };
 const INTERVAL = 15_000; // ms; a report visits every queue
@@ -12,19 +13,19 @@ function objectPage(f, user) {
   if (f.code.startsWith("federation") && user.policies) return link("admin", "federation");
   if (["queue", "exchange", "topic"].includes(f.kind)) return link(`${f.kind}s`, f.vhost, f.name);
   if (f.kind === "transaction") return link("streams");
-  if (f.kind === "group") return link("streams", "kafka", f.vhost, f.name);
+  if (f.kind === "group") return link("topics", "groups", f.vhost, f.name);
   if (f.kind === "connection") return link("connections", f.name);
   if (f.kind === "user") return user.admin && link("admin", "users", f.name);
   if (f.kind === "vhost") return user.admin && link("admin", "vhosts", f.name);
   if (f.kind === "node") return user.monitors && (f.code.startsWith("cluster") ? link("cluster") : link("nodes", f.name));
-  return user.policies && link("admin", f.kind === "shovel" ? "shovels" : "policies");
+  return user.policies && (f.kind === "shovel" ? link("admin", "shovels") : link("policies"));
 }
 
 // commandPage returns the label and address of the page that is equivalent to a command, if any.
 function commandPage(command, page, user) {
   const messages = ["the Messages tab", `${page}?tab=messages`], connections = ["the Connections page", link("connections")];
   const pages = {
-    memory: page && ["the node page", page], browse: messages, unacked: messages, "list connections": connections,
+    memory: page && ["the node page", page], browse: messages, unacked: ["the Messages tab", `${queueOf(command)}?tab=messages&state=unacked`], "list connections": connections,
     "dead-letters": messages, "list consumers": ["the queue's page", page], "close-connection": connections,
     usage: ["the Usage page", link("usage", ...command.slice(3, 4))], // the value of --vhost
     "list bindings": ["the Bindings tab", `${page}?tab=bindings`],
@@ -40,6 +41,12 @@ function advice({ action, fixes = [] }, page, user) {
   const parts = [];
   let rest = action;
   for (const fix of fixes) {
+    const own = fix.command && actionOf(fix.command, user), phrase = `, run "${fix.text}"`;
+    if (own && rest.includes(phrase)) {
+      parts.push(rest.slice(0, rest.indexOf(phrase)), `, ${own.before}`, anchor([own.text, own.href]), own.after);
+      rest = rest.slice(rest.indexOf(phrase) + phrase.length);
+      continue;
+    }
     const target = fix.command && commandPage(fix.command, page, user);
     const at = target && fix.phrase ? rest.indexOf(fix.phrase) : -1;
     if (at < 0) continue;
@@ -49,7 +56,7 @@ function advice({ action, fixes = [] }, page, user) {
   const pages = {
     exchanges: ["Manage exchanges", link("exchanges")],
     "longest-queues": ["Show the longest queues", `${link("queues")}?sort=messages_ready&desc=1`],
-    policies: user.policies && ["Edit policies", link("admin", "policies")],
+    policies: user.policies && ["Edit policies", link("policies")],
     trash: ["Open the trash", link("trash")],
   };
   return [parts, rest, fixes.map((fix) => pages[fix.page]).filter(Boolean).map((target) => [" ", anchor(target), "."])];

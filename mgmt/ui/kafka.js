@@ -32,7 +32,7 @@ const NAME = {
   title: "Group",
   sort: "name",
   class: "name",
-  cell: (g) => anchor(g.name, "streams", "kafka", g.vhost, g.name),
+  cell: (g) => anchor(g.name, "topics", "groups", g.vhost, g.name),
 };
 const STATE = text("State", "state");
 const MEMBERS = count("Members", "member_count");
@@ -110,7 +110,7 @@ function deleteDialog(g) {
     "Delete",
     async () => {
       await del(GROUPS + path(g.vhost, g.name));
-      location.hash = link("streams", "kafka");
+      location.hash = link("topics", "groups");
       return "Group deleted.";
     },
   );
@@ -158,7 +158,7 @@ function groupPage(vhost, name) {
     {
       kind: "Kafka group",
       name,
-      list: "streams/kafka",
+      list: "topics/groups",
       actions,
       refresh,
       missing: "There is no such group.",

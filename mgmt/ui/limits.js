@@ -51,11 +51,20 @@ function parseAmount(limit, text) {
   return Math.round(Number(digits) * (binary ? 1024 : 1000) ** "bkmgt".indexOf(unit));
 }
 
-/** @param {"user" | "vhost"} kind @param {string} name */
-export const limitForm = (kind, name) =>
+/**
+ * @param {"user" | "vhost"} kind @param {string} name
+ * @param {string | null} [chosen] The limit to select, such as max-queues or max-bytes:PREFIX.
+ */
+export const limitForm = (kind, name, chosen) =>
   form(
     [
-      { name: "which", label: "Limit", type: "select", options: CHOICES[kind] },
+      {
+        name: "which",
+        label: "Limit",
+        type: "select",
+        options: CHOICES[kind],
+        value: chosen?.split(":")[0],
+      },
       {
         name: "value",
         label: "Maximum",
@@ -64,6 +73,7 @@ export const limitForm = (kind, name) =>
       kind === "vhost" && {
         name: "prefix",
         label: "Prefix",
+        value: chosen?.split(":").slice(1).join(":"),
         hint: "Optional. Limits the stored bytes of the names that begin with it.",
       },
     ].filter(Boolean),

@@ -15,10 +15,10 @@ export function listPage(ctx, o) {
   };
 }
 
-const cellClass = (c) => `${c.num ? "num" : c.class ?? ""}${c.optional ? " optional" : ""}`;
+const cellClass = (c) => `${c.num ? "num" : c.class ?? ""}${c.optional ? " optional" : ""}${c.optional && c.minWidth ? ` from-${c.minWidth}` : ""}`;
 
 // pagedList is the filter, table and pager. o.query adds parameters; o.by names the searched fields, and
-// o.hides the rows that only a filter finds.
+// o.hides the rows that only a filter finds. o.fetchPage replaces get for a list that the API cannot page.
 export function pagedList(ctx, o, chooser) {
   const q = ctx.query;
   const fields = o.fields && [o.fields, ...o.columns.flatMap((c) => c.sort ?? [])].join();
@@ -54,7 +54,7 @@ export function pagedList(ctx, o, chooser) {
     const s = state();
     let answer;
     try {
-      answer = await get(o.where(), { ...o.query, ...(o.hides && { [`hide_${o.hides}`]: !q.has("all") && !s.name }), page: s.page, page_size: s.size, sort: s.sort, sort_reverse: s.desc, search: s.name, use_regex: s.regex ? "true" : undefined, columns: fields }, signal);
+      answer = await (o.fetchPage ?? get)(o.where(), { ...o.query, ...(o.hides && { [`hide_${o.hides}`]: !q.has("all") && !s.name }), page: s.page, page_size: s.size, sort: s.sort, sort_reverse: s.desc, search: s.name, use_regex: s.regex ? "true" : undefined, columns: fields }, signal);
     } catch (e) {
       if (e.error === "page_out_of_range") return set({ page: null });
       if (e.status !== 400) throw e;

@@ -2,8 +2,8 @@
 import { call, exchangeName, get, path, post } from "./api.js";
 import { actionColumn } from "./columns.js";
 import { deadLetters } from "./deadletters.js";
-import { anchor, badge, button, buttonRow, bytes, card, duration, fill, h, note, num, objectFacts, plural, table } from "./dom.js";
-import { ask, form, without } from "./form.js";
+import { anchor, badge, button, buttonRow, card, duration, fill, h, note, num, objectFacts, plural } from "./dom.js";
+import { form, formDialog, without } from "./form.js";
 import { pagedList } from "./list.js";
 import { SHOWN, messageRow, messageTable } from "./messagetable.js";
 import { previewDialog } from "./preview.js";
@@ -177,6 +177,7 @@ export const KEY_FIELD = { name: "record_key", label: "Record key", hint: "as Ka
 // With held, queue names an exchange.
 export function browser(ctx, vhost, queue, { stream, held }) {
   const states = held ? ["held"] : ["ready", "unacked", "delayed", "retrying", "retained"];
+  const initial = states.find((s) => s === ctx.query.get("state")) ?? states[0];
   const out = h("div", { class: "messages" });
   const more = buttonRow();
   const said = h("p", { class: "quiet", "aria-live": "polite" });
@@ -195,6 +196,9 @@ export function browser(ctx, vhost, queue, { stream, held }) {
     // An action uses the last search, so it would ignore whatever was typed since.
     const stale = formState() !== browsedState;
     for (const action of tools.querySelectorAll("button")) action.disabled = stale;
+    // The broker takes from the head of the queue, so it cannot follow a selection or a search.
+    takeButton.disabled ||= n > 0 || filter !== undefined;
+    takeButton.hidden = last.state !== "ready";
     if (stale) fill(target, "Press Browse to apply the search first.");
     else fill(target, n > 0 ? `${num(n)} selected` : `none selected: applies to all ${filter ? "matching" : last.state} messages`);
   };
@@ -213,8 +217,23 @@ export function browser(ctx, vhost, queue, { stream, held }) {
     },
     "Replay group…": (cause) => treat(vhost, queue, "replay", { filter: cause, limit: 1_000_000, rate: 100 }, reload),
   });
+  const take = async (v) => {
+    // A taken message cannot be fetched again, so it is not truncated.
+    const list = await post(`/queues${path(vhost, queue)}/get`, { count: v.count, encoding: "auto", ackmode: "ack_requeue_false" });
+    requests++; // a page that is still loading must not join these rows
+    out.replaceChildren(messageTable());
+    out.firstChild.append(...list.map((m, index) => messageRow(vhost, m, { index, open: list.length === 1 })));
+    fill(more);
+    fill(said, `${plural(list.length, "message")} taken from the queue. Browse replaces this list.`);
+    tools.hidden = true;
+    return `${num(list.length)} taken.`;
+  };
+  const takeButton = button("Take…", () => formDialog("Take messages", [
+    { name: "count", label: "Messages", type: "number", value: 1, min: 1, max: 1000, required: true, wide: true, hint: "The first ready messages are consumed and shown here. They leave the queue as acknowledged." },
+  ], "Take", take, { kind: "danger" }), "small danger");
+  takeButton.title = "Consumes the first ready messages. It is disabled during a search or a selection.";
   tools.append(h("label", { class: "inline" }, all, "Select all shown"), target, buttonRow(Object.entries(DEEDS).filter(([name]) => !held || name !== "replay").map(([name, deed]) =>
-    button(`${deed.title}…`, () => treat(vhost, queue, name, { picked: picked(), selection, filter, state: last.state }, reload), `small ${deed.kind ?? ""}`))));
+    button(`${deed.title}…`, () => treat(vhost, queue, name, { picked: picked(), selection, filter, state: last.state }, reload), `small ${deed.kind ?? ""}`)), takeButton));
   const page = async (query, cursor) => {
     const where = messagesPath(vhost, queue, last.state);
     const request = ++requests;
@@ -254,7 +273,7 @@ export function browser(ctx, vhost, queue, { stream, held }) {
     count();
   };
   const el = form([
-    ...(stream ? [START_FIELD, KEY_FIELD] : [{ name: "state", label: "Message state", type: "select", options: states }]),
+    ...(stream ? [START_FIELD, KEY_FIELD] : [{ name: "state", label: "Message state", type: "select", options: states, value: initial }]),
     { name: "body", label: "Body contains" },
     { name: "routing_key", label: "Routing key" },
     { name: "header", label: "Header", hint: "name, or name=value" },
@@ -275,63 +294,10 @@ export function browser(ctx, vhost, queue, { stream, held }) {
   });
   browsedState = formState();
   el.addEventListener("input", count);
-  browse({ count: 20, state: stream ? "stored" : states[0] }).catch((e) => fill(said, e.message));
+  browse({ count: 20, state: stream ? "stored" : initial }).catch((e) => fill(said, e.message));
   const about = stream ? "Browsing does not affect consumers or stored offsets."
     : "Browsing does not change message order, delivery counts or redelivered flags. You can move, copy or delete messages that are ready or scheduled.";
   return [!stream && !held && card("Dead letters", causes.content), card("Browse and search", note(about), el, said, gaps, !stream && tools, out, more)];
-}
-
-// holders lists who has the messages that are not acknowledged, those first that were delivered first.
-function holders(vhost, queue) {
-  const out = h("div", { class: "messages", "aria-live": "polite" });
-  const channel = (m) => `${m.connection} (${m.channel})`;
-  const el = form([{ name: "count", label: "Deliveries", type: "number", value: 100, min: 1, max: 10_000, required: true }], [{
-    text: "List", run: async (v) => {
-      const list = await get(`/queues${path(vhost, queue)}/unacked`, { count: v.count });
-      fill(out, table("Deliveries", [
-        { title: "Message", cell: (m) => `#${m.sequence}` },
-        { title: "Delivered", cell: (m) => `${duration(m.unacked_age)} ago` },
-        { title: "To", cell: (m) => (m.consumer_tag ? h("code", {}, m.consumer_tag) : "basic.get") },
-        { title: "User", cell: (m) => m.user },
-        { title: "Channel", cell: (m) => anchor(channel(m), "channels", channel(m)) },
-        { title: "Delivery tag", num: true, cell: (m) => num(m.delivery_tag) },
-        { title: "Size", num: true, cell: (m) => bytes(m.payload_bytes) },
-        { title: "Flags", cell: (m) => m.redelivered && badge("redelivered", "The message was delivered before") },
-      ], list, "No unacknowledged messages."));
-    },
-  }], { label: "List deliveries" });
-  return [note("Unacknowledged deliveries, oldest first. Closing a connection requeues its messages."), el, out];
-}
-
-// messagesOf are the ways to see the messages of a queue.
-export const messagesOf = (ctx, vhost, queue, stream) => [browser(ctx, vhost, queue, { stream }),
-  !stream && [card("Unacknowledged messages", holders(vhost, queue)), card("Peek or take", reader(ctx, vhost, queue))]];
-
-// reader shows or takes the first messages of a queue. A peek browses, because a requeue would count
-// towards the delivery limit.
-function reader(ctx, vhost, queue) {
-  const out = h("div", { class: "messages", "aria-live": "polite" });
-  const fetchThem = async (v, take) => {
-    const base = `/queues${path(vhost, queue)}`;
-    const query = { count: v.count, encoding: v.encoding, truncate: SHOWN };
-    // A taken message cannot be fetched again, so it is not truncated.
-    const list = take ? await post(`${base}/get`, { ...query, truncate: undefined, ackmode: "ack_requeue_false" }) : (await get(`${base}/messages`, query)).messages;
-    out.replaceChildren(list.length === 0 ? h("p", { class: "empty" }, "No message is ready.") : messageTable());
-    out.firstChild.append(...list.map((m, index) =>
-      messageRow(vhost, m, { index, open: list.length === 1, fetchFull: !take && (() => fetchFull(`${base}/messages`, query, index, m)) })));
-    ctx.refresh();
-    return list.length;
-  };
-  const el = form([
-    { name: "count", label: "Messages", type: "number", value: 10, min: 1, max: 1000, required: true },
-    { name: "encoding", label: "Show payloads as", type: "select", options: [["auto", "text where possible"], ["base64", "base64"]] },
-  ], [
-    { text: "Peek", run: async (v) => void (await fetchThem(v, false)) },
-    {
-      text: "Take", kind: "danger", run: async (v) => void ask("Take messages", `Up to ${plural(v.count, "message")} will be shown here and removed from the queue.`, "Take", async () => `${num(await fetchThem(v, true))} taken.`),
-    },
-  ], { label: "Read messages" });
-  return [note("Peek shows the messages and changes nothing. Take removes them."), el, out];
 }
 
 export const exchangeLink = (vhost, name) => anchor(name === "" ? "(default)" : name, "exchanges", vhost, exchangeName(name));

@@ -159,7 +159,7 @@ function metadata(m) {
       h(
         "p",
         {},
-        `Delivered ${duration(holder.unacked_age)} ago to ${holder.user}, ${holder.consumer_tag ? `consumer ${holder.consumer_tag}` : "by basic.get"}, on `,
+        `Delivered ${duration(holder.unacked_age)} ago to ${holder.user}, ${holder.consumer_tag ? `consumer ${holder.consumer_tag}` : "by basic.get"}, with delivery tag ${holder.delivery_tag}, on `,
         anchor(holder.connection, "connections", holder.connection),
       ),
     objectFacts({ exchange: m.exchange || "(default)", routing_key: m.routing_key, ...properties }),
@@ -181,11 +181,14 @@ function metadata(m) {
 }
 
 // The style sheet shows the "death" columns only if the table has a dead letter, and "stored" only
-// for a stream. "partition" and "record-key" likewise need a row that has one.
+// for a stream. "partition", "record-key" and "holder" likewise need a row that has one.
 const COLUMNS = [
   ["Message", "nowrap"],
   ["Partition", "partition source"],
   ["Stored at", "stored optional nowrap"],
+  ["Delivered", "holder nowrap"],
+  ["Consumer", "holder source"],
+  ["Channel", "holder source optional"],
   ["Reason", "death"],
   ["Source queue", "death source"],
   ["Dead-lettered", "death optional nowrap"],
@@ -220,6 +223,8 @@ export const messageTable = (stream) =>
  */
 export function messageRow(vhost, m, { index, open, checkbox, partition, fetchFull, source }) {
   const [death] = deaths(m);
+  const holder = m.unacked;
+  const channel = holder && `${holder.connection} (${holder.channel})`;
   const edit =
     source &&
     ((/** @type {Message} */ full) => editCopy(vhost, source, full, decode(full), death?.queue));
@@ -251,6 +256,9 @@ export function messageRow(vhost, m, { index, open, checkbox, partition, fetchFu
     h("span", { class: "inline" }, checkbox, number),
     partition && anchor(partition, "queues", vhost, partition),
     m.stored_at && date(m.stored_at),
+    holder && `${duration(holder.unacked_age)} ago`,
+    holder && `${holder.consumer_tag || "basic.get"} of ${holder.user}`,
+    holder && anchor(channel, "channels", channel),
     show(death?.reason),
     death && anchor(death.queue, "queues", vhost, death.queue),
     time(death?.time),
@@ -267,6 +275,7 @@ export function messageRow(vhost, m, { index, open, checkbox, partition, fetchFu
   const kinds = [
     "message",
     death && "dead",
+    holder && "unacked",
     partition && "partitioned",
     m.record_key !== undefined && "keyed",
   ];

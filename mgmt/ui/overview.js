@@ -71,7 +71,7 @@ export function overview(ctx) {
       tile("Queues", num(n.queues), `${compact(churn.queue_created ?? 0)} created`, link("queues")),
       o.streams && tile("Stream messages", num(o.messages_stored ?? 0), `in ${plural(o.streams, "stream")}`, link("streams")),
       tile("Exchanges", num(n.exchanges), null, link("exchanges")),
-      tile("Consumers", num(n.consumers)));
+      tile("Consumers", num(n.consumers), null, link("consumers")));
     drawLengths(lengths, q, seconds, o);
     drawRates(flow, m, { publish: "Publish", confirm: "Confirm", deliver_get: "Deliver", ack: "Ack", redeliver: "Redeliver" }, seconds);
     for (const [chart, names] of churnCharts) drawRates(chart, churn, names, seconds);

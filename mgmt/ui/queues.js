@@ -9,7 +9,7 @@ import { blockedGroups, workQueueFacts } from "./groups.js";
 import { findingsFor } from "./health.js";
 import { groupsOf } from "./kafka.js";
 import { listPage } from "./list.js";
-import { binder, bindingList, messagesOf, publisher, tabs } from "./messages.js";
+import { binder, bindingList, browser, publisher, tabs } from "./messages.js";
 import { objectPage } from "./object.js";
 import { previewDialog } from "./preview.js";
 import { BADGES, FIELDS } from "./queuekeys.js";
@@ -84,15 +84,15 @@ export function queues(ctx) {
     empty: "There are no queues here yet.",
     columns: [
       { title: "Name", sort: "name", class: "name", cell: queueLink },
-      VHOST,
-      text("Type", "type"),
-      { title: "Features", cell: (q) => badgeList(features(q)) },
+      { ...VHOST, minWidth: 1000 },
+      text("Type", "type", { minWidth: 1280 }),
+      { title: "Features", minWidth: 1000, cell: (q) => badgeList(features(q)) },
       { title: "Ready", phone: true, sort: "messages_ready", num: true, cell: (q) => (q.type === "stream" ? h("span", { class: "quiet nowrap" }, `${num(q.messages)} in stream`) : num(q.messages_ready)) },
       count("Unacked", "messages_unacknowledged"),
-      count("Delayed", "messages_delayed"),
+      count("Delayed", "messages_delayed", { minWidth: 1280 }),
       count("Total", "messages", { extra: true }),
-      size("Stored bytes", "stored_bytes", { hint: "Bodies and properties of the messages in all states" }),
-      { title: "Oldest", hint: "Age of the oldest ready message", sort: "oldest_message_age", num: true, cell: (q) => (q.oldest_message_age > 0 ? duration(q.oldest_message_age) : "–") },
+      size("Stored bytes", "stored_bytes", { minWidth: 1280, hint: "Bodies and properties of the messages in all states" }),
+      { title: "Oldest", minWidth: 1280, hint: "Age of the oldest ready message", sort: "oldest_message_age", num: true, cell: (q) => (q.oldest_message_age > 0 ? duration(q.oldest_message_age) : "–") },
       count("Consumers", "consumers", PHONE),
       perSecond("In", "message_stats.publish_details.rate", { hint: "Published" }),
       perSecond("Out", "message_stats.deliver_get_details.rate", { hint: "Deliveries, including basic.get" }),
@@ -244,7 +244,7 @@ function queue(ctx, vhost, name) {
         { id: "state", title: "State", content: [clients, groups, range, twoColumns(lengths.el, flow.el), twoColumns(card("Details", details), card("Policies", policies)), consumers] },
         { id: "bindings", title: "Bindings", content: [bindings.content, card("Bind to an exchange", binder(vhost, { to: { kind: "q", name } }))] },
         { id: "publish", title: "Publish", content: card("Publish a message to this queue", publisher(vhost, "", name)) },
-        { id: "messages", title: "Messages", load: async () => messagesOf(ctx, vhost, name, await isStream) },
+        { id: "messages", title: "Messages", load: async () => browser(ctx, vhost, name, { stream: await isStream }) },
       ]),
     ],
   });

@@ -15,7 +15,7 @@ import {
   withTabs,
 } from "./dom.js";
 import { NAME_FIELD, formDialog, vhostField, without } from "./form.js";
-import { groupsOf, kafkaGroups } from "./kafka.js";
+import { groupsOf } from "./kafka.js";
 import { listPage } from "./list.js";
 import { exchangeLink } from "./messages.js";
 import { objectPage } from "./object.js";
@@ -93,15 +93,13 @@ function create(ctx, what, isSuper) {
 export function streams(ctx) {
   const [tab = "", vhost, name] = ctx.rest;
   if (tab === "super" && name) return superStream(ctx, vhost, name);
-  const page = tab === "kafka" ? kafkaGroups(ctx, vhost, name) : list(ctx, tab === "super");
   return withTabs(
-    page,
+    list(ctx, tab === "super"),
     "Kinds of streams",
     "streams",
     [
       ["", "Streams"],
       ["super", "Super streams"],
-      ["kafka", "Kafka groups"],
     ],
     tab,
   );

@@ -12,11 +12,13 @@ import {
   h,
   num,
   plural,
+  rate,
   table,
   tile,
+  withTabs,
 } from "./dom.js";
 import { NAME_FIELD, formDialog, vhostField, without } from "./form.js";
-import { groupsOf } from "./kafka.js";
+import { groupsOf, kafkaGroups } from "./kafka.js";
 import { listPage } from "./list.js";
 import { objectPage } from "./object.js";
 import { previewDialog } from "./preview.js";
@@ -52,32 +54,43 @@ const create = (ctx) =>
   );
 
 /** @param {Context} ctx */
-export const topics = (ctx) =>
-  ctx.rest.length === 2
-    ? topic(ctx, ctx.rest[0], ctx.rest[1])
-    : listPage(ctx, {
-        title: "Topics",
-        what: "topics",
-        vhosts: true,
+export function topics(ctx) {
+  // The number of segments decides, because a vhost can have the name "groups".
+  if (ctx.rest.length === 2) return topic(ctx, ctx.rest[0], ctx.rest[1]);
+  const [tab = "", vhost, name] = ctx.rest;
+  const page = tab === "groups" ? kafkaGroups(ctx, vhost, name) : list(ctx);
+  const tabs = [
+    ["", "Topics"],
+    ["groups", "Kafka groups"],
+  ];
+  return withTabs(page, "Topics and groups", "topics", tabs, tab);
+}
+
+/** @param {Context} ctx */
+const list = (ctx) =>
+  listPage(ctx, {
+    title: "Topics",
+    what: "topics",
+    vhosts: true,
+    sort: "name",
+    where: () => TOPICS + ctx.scope,
+    empty: "There are no topics here yet.",
+    actions: button("New topic", () => create(ctx), "primary"),
+    columns: /** @satisfies {Column[]} */ ([
+      {
+        title: "Name",
         sort: "name",
-        where: () => TOPICS + ctx.scope,
-        empty: "There are no topics here yet.",
-        actions: button("New topic", () => create(ctx), "primary"),
-        columns: /** @satisfies {Column[]} */ ([
-          {
-            title: "Name",
-            sort: "name",
-            class: "name",
-            cell: (t) => [anchor(t.name, "topics", t.vhost, t.name), offline(t.offline_count)],
-          },
-          VHOST,
-          count("Partitions", "partition_count"),
-          count("Messages", "messages", PHONE),
-          size("Stored bytes", "message_bytes"),
-          count("Groups", "group_count"),
-          count("Lag", "lag", PHONE),
-        ]),
-      });
+        class: "name",
+        cell: (t) => [anchor(t.name, "topics", t.vhost, t.name), offline(t.offline_count)],
+      },
+      VHOST,
+      count("Partitions", "partition_count"),
+      count("Messages", "messages", PHONE),
+      size("Stored bytes", "message_bytes"),
+      count("Groups", "group_count"),
+      count("Lag", "lag", PHONE),
+    ]),
+  });
 
 /** @param {string} where @param {{ name: string, value: string, own: boolean }[]} current */
 function changeSettings(where, current) {
@@ -133,17 +146,48 @@ const addPartitions = (where, current) =>
     },
   );
 
+/**
+ * Adds up the rates of the partitions' streams, because the API has none for a topic.
+ * @param {string} vhost @param {Row} t @param {AbortSignal} signal
+ */
+async function ratesOf(vhost, t, signal) {
+  /** @type {Set<string>} */
+  const streams = new Set(t.partitions.map((/** @type {Row} */ p) => p.stream));
+  const query = {
+    type: "stream",
+    name: [...streams].every((stream) => stream.includes(t.name)) ? t.name : undefined,
+    columns: "name,message_stats.publish_details.rate,message_stats.deliver_get_details.rate",
+  };
+  const sums = { published: 0, delivered: 0 };
+  for (const { name, message_stats: stats } of await get(path("queues", vhost), query, signal)) {
+    if (!streams.has(name)) continue;
+    sums.published += stats?.publish_details?.rate ?? 0;
+    sums.delivered += stats?.deliver_get_details?.rate ?? 0;
+  }
+  return sums;
+}
+
 /** @param {Context} ctx @param {string} vhost @param {string} name */
 function topic(ctx, vhost, name) {
   const where = TOPICS + path(vhost, name),
     body = h("div", { class: "grid" }),
+    tiles = h("div", { class: "tiles" }),
+    records = card("Records"),
     actions = buttonRow();
   /** @type {Row} */
   let t;
+  /** @returns {Row[]} */
+  const online = () => t.partitions.filter((/** @type {Row} */ p) => p.online);
+  const streams = () => online().map((p) => p.stream);
   /** @param {AbortSignal} signal */
   const refresh = async (signal) => {
     t = await get(where, {}, signal);
-    const groups = await groupsOf(vhost, { topic: name }, signal);
+    const [groups, rates] = await Promise.all([
+      groupsOf(vhost, { topic: name }, signal),
+      ratesOf(vhost, t, signal),
+    ]);
+    // A refresh must not replace the records that the user is reading.
+    if (!records.querySelector("form")) records.append(...topicSearch(vhost, streams, online));
     const shown = t.settings.filter((/** @type {Row} */ s) => s.own || isMain(s));
     fill(
       actions,
@@ -151,18 +195,19 @@ function topic(ctx, vhost, name) {
       button("Add partitions", () => addPartitions(where, t.partition_count)),
     );
     fill(
-      body,
-      h(
-        "div",
-        { class: "tiles" },
-        tile("Messages", num(t.messages), plural(t.partition_count, "partition")),
-        tile(
-          "Stored bytes",
-          bytes(t.message_bytes),
-          t.offloaded_bytes > 0 && `${bytes(t.offloaded_bytes)} offloaded`,
-        ),
-        tile("Max lag", num(t.lag), plural(t.group_count, "group")),
+      tiles,
+      tile("Messages", num(t.messages), plural(t.partition_count, "partition")),
+      tile(
+        "Stored bytes",
+        bytes(t.message_bytes),
+        t.offloaded_bytes > 0 && `${bytes(t.offloaded_bytes)} offloaded`,
       ),
+      tile("In", rate(rates.published), "produced"),
+      tile("Out", rate(rates.delivered), "delivered"),
+      tile("Max lag", num(t.lag), plural(t.group_count, "group")),
+    );
+    fill(
+      body,
       groups,
       card(
         "Partitions",
@@ -203,16 +248,6 @@ function topic(ctx, vhost, name) {
     refresh,
     actions,
     removal: { where, erases: true, text: `The topic ${name} and its records will be deleted.` },
-    content: [
-      body,
-      card(
-        "Search all partitions",
-        topicSearch(vhost, () =>
-          t.partitions
-            .filter((/** @type {Row} */ p) => p.online)
-            .map((/** @type {Row} */ p) => p.stream),
-        ),
-      ),
-    ],
+    content: [tiles, records, body],
   });
 }

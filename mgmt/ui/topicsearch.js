@@ -1,6 +1,6 @@
-// The search through all partitions of a topic.
+// The newest records of a topic, and the search through all its partitions.
 import { get, path } from "./api.js";
-import { button, buttonRow, fill, h, note, num, plural } from "./dom.js";
+import { button, buttonRow, fill, h, num, plural } from "./dom.js";
 import { form, without } from "./form.js";
 import { KEY_FIELD, START_FIELD, fetchFull, startOf } from "./messages.js";
 import { SHOWN, messageRow, messageTable } from "./messagetable.js";
@@ -9,14 +9,27 @@ import { SHOWN, messageRow, messageTable } from "./messagetable.js";
 
 const PAGE = 50; // messages after which a search waits for "More"
 const PER_REQUEST = 10; // so that one partition does not fill the page
+const NEWEST = 10; // records
+const NEWEST_PARTITIONS = 32; // each costs a request
+const MORE_FILTERS = {
+  title: "More filters",
+  fields: [
+    { name: "header", label: "Header", hint: "name, or name=value" },
+    { name: "use_regex", label: "Regular expressions", type: "checkbox" },
+  ],
+};
 
 /**
  * @typedef {{ query: object, pending: { stream: string, cursor?: string }[], shown: number,
  *   scanned: number, stopped?: boolean }} Search
  */
 
-/** @param {string} vhost @param {() => string[]} streams Returns the topic's current partitions. */
-export function topicSearch(vhost, streams) {
+/**
+ * @param {string} vhost
+ * @param {() => string[]} streams Returns the topic's current partitions.
+ * @param {() => Row[]} [ranges] Returns them with their offsets, to open with the newest records.
+ */
+export function topicSearch(vhost, streams, ranges) {
   const out = h("div", { class: "messages" }),
     more = buttonRow();
   const status = h("p", { class: "quiet", "aria-live": "polite" }),
@@ -24,33 +37,90 @@ export function topicSearch(vhost, streams) {
   /** @type {Search} */
   let current;
 
-  /** Reads one page of the next partition, which then goes to the back. @param {Search} search */
-  async function step(search) {
-    const [{ stream, cursor }] = search.pending.splice(0, 1),
-      where = `/queues${path(vhost, stream)}/messages`;
+  /** @param {object} query @param {Search["pending"]} pending */
+  function begin(query, pending) {
+    current = { query, pending, shown: 0, scanned: 0 };
+    out.replaceChildren(messageTable(true));
+    fill(problems);
+    fill(more);
+    return current;
+  }
+
+  /**
+   * Returns undefined after an error, or if a later search has replaced this one.
+   * @param {Search} search @param {string} stream @param {object} query
+   */
+  async function read(search, stream, query) {
+    const where = `/queues${path(vhost, stream)}/messages`;
     /** @param {string} text @param {string} kind */
     const report = (text, kind) =>
       search === current && problems.append(h("p", { class: kind }, `${stream}: ${text}`));
-    const page = await get(where, { ...search.query, cursor }).catch(
+    const page = await get(where, query).catch(
       (e) => void report(`not searched: ${e.message}`, "problem"),
     );
     if (!page || search !== current) return;
     for (const gap of page.stream?.gaps ?? [])
       report(gap.description, gap.reason === "damaged" ? "problem" : "note");
-    if (page.more) search.pending.push({ stream, cursor: page.cursor });
-    search.scanned += page.scanned;
-    search.shown += page.messages.length;
-    out.firstChild.append(
-      ...page.messages.map((/** @type {Row} */ m, /** @type {number} */ index) =>
-        messageRow(vhost, m, {
-          index,
-          partition: stream,
-          source: { queue: stream },
-          fetchFull: () =>
-            fetchFull(where, search.query, index, { sequence: m.sequence, state: m.state }),
+    /** @type {{ message: Row, row: Node }[]} */
+    const records = page.messages.map((/** @type {Row} */ m, /** @type {number} */ index) => ({
+      message: m,
+      row: messageRow(vhost, m, {
+        index,
+        partition: stream,
+        source: { queue: stream },
+        fetchFull: () => fetchFull(where, query, index, { sequence: m.sequence, state: m.state }),
+      }),
+    }));
+    return { ...page, records };
+  }
+
+  /** @param {Row[]} partitions */
+  async function showNewest(partitions) {
+    const search = begin({}, []);
+    const filled = partitions.filter((p) => p.messages > 0);
+    fill(status, "Loading the newest records…");
+    const pages = await Promise.all(
+      filled.slice(0, NEWEST_PARTITIONS).map((p) =>
+        read(search, p.stream, {
+          offset: Math.max(p.first_offset, p.end_offset - NEWEST),
+          count: NEWEST,
+          truncate: SHOWN,
         }),
       ),
     );
+    if (search !== current) return;
+    if (pages.length > 0 && !pages.some(Boolean)) {
+      fill(problems, problems.firstChild); // usually, each partition has the same error
+      return fill(status, "The records cannot be read.");
+    }
+    const newest = pages
+      .flatMap((page) => page?.records ?? [])
+      .sort(
+        ({ message: a }, { message: b }) => b.stored_at - a.stored_at || b.sequence - a.sequence,
+      )
+      .slice(0, NEWEST);
+    out.firstChild.append(...newest.map((record) => record.row));
+    const scope =
+      filled.length > NEWEST_PARTITIONS
+        ? ` from ${NEWEST_PARTITIONS} of ${num(filled.length)} partitions`
+        : "";
+    fill(
+      status,
+      filled.length === 0
+        ? "The topic has no records."
+        : `${plural(newest.length, "record")}${scope}, newest first.`,
+    );
+  }
+
+  /** Reads one page of the next partition, which then goes to the back. @param {Search} search */
+  async function step(search) {
+    const [{ stream, cursor }] = search.pending.splice(0, 1);
+    const page = await read(search, stream, { ...search.query, cursor });
+    if (!page) return;
+    if (page.more) search.pending.push({ stream, cursor: page.cursor });
+    search.scanned += page.scanned;
+    search.shown += page.messages.length;
+    out.firstChild.append(...page.records.map((/** @type {Row} */ record) => record.row));
   }
 
   /** @param {Search} search */
@@ -73,7 +143,11 @@ export function topicSearch(vhost, streams) {
         search.pending.length > 0
           ? `; ${plural(search.pending.length, "partition")} not finished`
           : "";
-      fill(status, `${num(search.shown)} shown, ${num(search.scanned)} scanned${rest}.`);
+      fill(
+        status,
+        `${num(search.shown)} shown, ${num(search.scanned)} scanned${rest}.`,
+        h("span", {}, " Only the records of one partition are in order."),
+      );
     }
     fill(more, search.pending.length > 0 && button("More", () => proceed(search)));
   }
@@ -87,25 +161,16 @@ export function topicSearch(vhost, streams) {
       count: PER_REQUEST,
       truncate: SHOWN,
     };
-    current = { query, pending: streams().map((stream) => ({ stream })), shown: 0, scanned: 0 };
-    out.replaceChildren(messageTable(true));
-    fill(problems);
-    proceed(current); // the form stays usable meanwhile
+    const pending = streams().map((stream) => ({ stream }));
+    proceed(begin(query, pending)); // the form stays usable meanwhile
   };
+  const newest = ranges ? [{ text: "Show newest", run: () => void showNewest(ranges()) }] : [];
+  newest[0]?.run();
   return [
-    note(
-      "The search takes the partitions in turn. Only the messages of one partition are in order.",
-    ),
     form(
-      [
-        START_FIELD,
-        KEY_FIELD,
-        { name: "body", label: "Body contains" },
-        { name: "header", label: "Header", hint: "name, or name=value" },
-        { name: "use_regex", label: "Regular expressions", type: "checkbox" },
-      ],
-      [{ text: "Search", run }],
-      { label: "Search all partitions" },
+      [START_FIELD, KEY_FIELD, { name: "body", label: "Body contains" }],
+      [{ text: "Search", run }, ...newest],
+      { label: "Search all partitions", more: MORE_FILTERS },
     ),
     status,
     problems,

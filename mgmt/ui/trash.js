@@ -189,7 +189,7 @@ export function trash(ctx) {
       table(
         "Entries",
         /** @satisfies {Column[]} */ ([
-          { title: "ID", class: "optional", cell: (e) => String(e.id) },
+          { title: "ID", class: "from-1280", cell: (e) => String(e.id) },
           { title: "Source", class: "source", cell: sourceCell },
           text("Vhost", "vhost", OPTIONAL),
           {
@@ -214,12 +214,12 @@ export function trash(ctx) {
               ],
             ],
           },
-          { title: "Body bytes", num: true, class: "optional", cell: sizeCell },
+          { title: "Body bytes", num: true, class: "from-1280", cell: sizeCell },
           { title: "Removed", class: "optional", cell: (e) => date(e.first_removed_at) },
           {
             title: "Kept for",
             num: true,
-            class: "optional",
+            class: "from-1280",
             cell: (e) => duration(e.kept_until - Date.now()),
           },
           actionColumn(actionsOf),

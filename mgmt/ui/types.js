@@ -29,6 +29,7 @@
  * @property {boolean} [extra] Hidden until the user chooses it.
  * @property {boolean} [phone] Also shown on a phone.
  * @property {boolean} [optional] Hidden on a phone.
+ * @property {1000 | 1280} [minWidth] A list hides it in a narrower window, in px.
  */
 
 export {};

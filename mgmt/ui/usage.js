@@ -224,7 +224,7 @@ function ofVHost(ctx, name) {
     content: [
       heading(h("h1", {}, title)),
       tiles,
-      card("Limits", limits, ctx.user.admin && limitForm("vhost", name)),
+      card("Limits", limits, ctx.user.admin && limitForm("vhost", name, ctx.query.get("limit"))),
       card("Largest objects", objects),
       card("Connections by user", users),
     ],

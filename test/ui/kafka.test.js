@@ -7,7 +7,7 @@ import { api, button, heading, open, toast } from "./harness.js";
 
 test("the list of groups leads to the partition with the lag", async (t) => {
   const name = "<b>billing/eu";
-  const page = await open(t, { hash: "#/streams" });
+  const page = await open(t, { hash: "#/topics" });
   await page.getByRole("link", { name: "Kafka groups" }).click();
   await page.getByRole("row", { name: `${name} / orders Stable 1 5` }).waitFor();
   assert.deepEqual((await page.locator("td.name").allTextContents()).slice(0, 2), [name, "audit"]);

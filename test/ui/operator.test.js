@@ -46,8 +46,7 @@ test("a truncated binary payload downloads in full, despite a malformed x-death"
     await api("POST", "/exchanges/%2F/amq.default/publish", { routing_key: "large", payload: body.toString("base64"), payload_encoding: "base64", properties: { headers: { "x-death": [1] } } });
   }
   const page = await open(t, { hash: "#/queues/%2F/large?tab=messages" });
-  await button(page, "Peek").click();
-  await button(page.locator(".card", { hasText: "Peek or take" }), "#2").click();
+  await button(page, "#2").click();
   assert.ok(bodies[1].equals(await download(page, "Download")));
   await api("DELETE", "/queues/%2F/large/contents");
   await button(page, "Download").click();
@@ -241,7 +240,7 @@ test("a finding's commands become links, whatever their arguments", async (t) =>
   await page.route("**/api/health/report", (route) => route.fulfill({ json: { status: "warning", findings: [finding] } }));
   await page.getByRole("link", { name: /^Health/ }).click();
   await see(page, "List them on the Messages tab. Close it on the Connections page. Edit policies.");
-  assert.match(await link(page, "the Messages tab").getAttribute("href"), /orders\?tab=messages$/);
+  assert.match(await link(page, "the Messages tab").getAttribute("href"), /orders\?tab=messages&state=unacked$/);
 });
 
 test("findings appear in the navigation and the overview, and link to the node page", async (t) => {

@@ -84,6 +84,7 @@ test("policies and imports show their losses, with names as text", async (t) => 
   await checkPage(page, "preview-policy");
   await button(dialog, "Cancel").click();
 
+  await page.getByRole("link", { name: "Admin", exact: true }).click();
   await page.getByRole("link", { name: "Definitions" }).click();
   const buffer = Buffer.from(JSON.stringify({ policies: [{ vhost: "/", name: "wide", ...policy(1, 2) }] }));
   await page.getByLabel("File").setInputFiles({ name: "cap.json", mimeType: "application/json", buffer });

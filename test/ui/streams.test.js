@@ -54,7 +54,7 @@ test("the overview leads to the consumer with the largest lag", async (t) => {
 test("a stream is browsed from first, last, an offset and a time", async (t) => {
   const page = await open(t, { hash: "#/queues/%2F/events?tab=messages", expected: [400], timezoneId: "Asia/Tokyo" });
   await button(page, "#19").waitFor();
-  for (const name of ["Peek", "Take", "List", "Move…", "Delete…", "Purge"]) assert.equal(await button(page, name).count(), 0, name);
+  for (const name of ["Take…", "Move…", "Delete…", "Purge"]) assert.equal(await button(page, name).count(), 0, name);
   assert.equal(await page.locator(".message input").count(), 0);
   await button(page, "More").click();
   await page.getByText("40 shown").waitFor();

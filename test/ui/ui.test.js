@@ -54,7 +54,7 @@ test("every page shows what it is about", async (t) => {
     await page.getByText(shown).first().waitFor();
   }
   await page.getByRole("link", { name: "Admin", exact: true }).click();
-  for (const [name, shown] of [["Users", "administrator"], ["Vhosts", "Description"], ["Policies", "Operator policies"], ["Definitions", "Import"]]) {
+  for (const [name, shown] of [["Users", "administrator"], ["Vhosts", "Description"], ["Definitions", "Import"], ["Policies", "Operator policies"]]) {
     await page.getByRole("link", { name, exact: true }).click();
     await heading(page, name);
     await page.getByText(shown, { exact: false }).first().waitFor();
@@ -112,7 +112,9 @@ test("a queue is made, bound, published to, peeked at, emptied and deleted", asy
   await page.getByLabel("Body contains").fill("nowhere");
   await button(page, "Browse").click();
   await page.getByText("No matching messages.").waitFor();
-  await button(page, "Peek").click();
+  await page.getByLabel("Body contains").fill("");
+  await page.getByLabel("Messages per page").fill("20");
+  await button(page, "Browse").click();
   await page.getByText('"order": 1').first().waitFor();
   assert.equal(await page.locator(".message").count(), 3);
   await button(page, "#1").click();
@@ -120,8 +122,7 @@ test("a queue is made, bound, published to, peeked at, emptied and deleted", asy
   await page.getByText("north").first().waitFor();
   assert.equal((await queue("work")).messages, 3);
 
-  await page.getByRole("form", { name: "Read messages" }).getByLabel("Messages").fill("1");
-  await button(page, "Take").click();
+  await button(page, "Take…").click();
   await page.getByRole("dialog").getByRole("button", { name: "Take" }).click();
   await toast(page, "1 taken.");
   assert.equal((await queue("work")).messages, 2);
@@ -235,6 +236,7 @@ test("a vhost with a limit, a policy in it, and definitions out and in again", a
   await button(page, "Save").click();
   await page.getByRole("cell", { name: "7", exact: true }).waitFor();
 
+  await page.getByRole("link", { name: "Admin", exact: true }).click();
   await page.getByRole("link", { name: "Definitions" }).click();
   await page.getByLabel("Export scope", { exact: true }).selectOption("shop");
   const [download] = await Promise.all([page.waitForEvent("download"), button(page, "Export").click()]);
@@ -290,9 +292,8 @@ test("hostile names and payloads are only text", async (t) => {
   await page.getByRole("tab", { name: "Bindings" }).click();
   await page.getByRole("cell", { name: evil }).first().waitFor();
   await page.getByRole("tab", { name: "Messages" }).click();
-  await button(page, "Peek").click();
-  await page.locator(".message pre").nth(1).waitFor();
-  assert.deepEqual(await page.locator(".message pre").allInnerTexts(), [evil, evil]); // browsed and peeked
+  await page.locator(".message pre").waitFor();
+  assert.deepEqual(await page.locator(".message pre").allInnerTexts(), [evil]);
   assert.equal(await elements(), 0);
   await page.getByRole("tab", { name: "Bindings" }).click();
   await button(page, "Unbind").click();
@@ -349,9 +350,10 @@ test("tags decide what is shown", async (t) => {
   await small.getByRole("dialog").getByText("Access refused.").waitFor();
 
   const rules = await open(t, { user: "rules", password: "p", hash: "#/admin" });
-  await heading(rules, "Policies");
-  await button(rules, "New policy").waitFor();
+  await heading(rules, "Shovels");
   assert.equal(await rules.getByRole("link", { name: "Users" }).count(), 0);
+  await rules.getByRole("link", { name: "Policies" }).click();
+  await button(rules, "New policy").waitFor();
   assert.equal(await button(rules, "New operator policy").count(), 0);
 });
 
@@ -469,7 +471,7 @@ test("message actions are disabled while the search form differs from the result
   await page.getByLabel("Message state").selectOption("delayed");
   assert.equal(await enabled(), 0);
   await page.getByLabel("Message state").selectOption("ready");
-  assert.equal(await enabled(), 4);
+  assert.equal(await enabled(), 5);
   await page.getByLabel("Body contains").fill("b 3");
   assert.equal(await enabled(), 0);
   await page.getByText("Press Browse to apply the search first.").waitFor();
@@ -554,19 +556,19 @@ test("a dead letter is replayed to where it came from", async (t) => {
 
 test("nobody holds a message of an empty queue", async (t) => {
   await filled(t, "empty", 0);
-  const page = await open(t, { hash: "#/queues/%2F/empty?tab=messages" });
-  await button(page, "List").click();
-  await page.getByText("No unacknowledged messages.").waitFor();
+  const page = await open(t, { hash: "#/queues/%2F/empty?tab=messages&state=unacked" });
+  assert.equal(await page.getByLabel("Message state").inputValue(), "unacked");
+  await page.getByText("No matching messages.").waitFor();
 });
 
 test("who holds messages, and how old the oldest one is, beside a consumer that does not acknowledge", async (t) => {
   const page = await open(t, { url: used, hash: "#/queues/%2F/held?tab=messages" });
-  await button(page, "List").click();
-  const row = page.getByRole("row", { name: /#1 .* ago keeper guest 127\.0\.0\.1:.* \(1\) 1 4 B/ });
-  await row.waitFor();
   await page.getByLabel("Message state").selectOption("unacked");
   await button(page, "Browse").click();
-  await page.getByText("consumer keeper").waitFor();
+  const row = page.getByRole("row", { name: /#1 .* ago keeper of guest 127\.0\.0\.1:.* \(1\) kept 4 B/ });
+  await row.waitFor();
+  await page.getByText("consumer keeper, with delivery tag 1,").waitFor();
+  assert.equal(await button(page, "Take…").count(), 0);
   assert.equal(await button(page, "Move…").count(), 0);
   await page.getByRole("tab", { name: "State" }).click();
   await page.getByText("Oldest ready message").waitFor();

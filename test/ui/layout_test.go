@@ -1,0 +1,8 @@
+package ui
+
+import "testing"
+
+func TestLayout(t *testing.T) {
+	t.Parallel()
+	runOnSample(t, "layout.test.js")
+}
