@@ -2,7 +2,7 @@
 
 GORELEASER = 2.11.2
 
-.PHONY: release release-broker release-sdks images manifests
+.PHONY: release release-broker release-sdks images manifests screenshots
 
 ## Build: The release files of the broker and the SDKs
 release: release-broker
@@ -34,3 +34,7 @@ manifests: .cache/packaging/.installed
 		deploy/kubernetes/generate.sh $$name >.cache/manifest.yaml; \
 		mv .cache/manifest.yaml deploy/kubernetes/$$name.yaml; \
 	done
+
+## Build: Take the screenshots in docs/images from a running broker
+screenshots: $(call npm,test/ui) chromium
+	go test -C test ./ui -count=1 -run '^TestScreenshots$$' -images $(CURDIR)/docs/images
