@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { checkPage } from "./check.js";
-import { api, button, heading, open, queue, toast } from "./harness.js";
+import { api, button, cleanUp, heading, open, queue, toast } from "./harness.js";
 
 /** Returns the path of a new queue with three stored messages. @param {string} name */
 async function filled(name, vhost = "%2F") {
@@ -71,7 +71,7 @@ test("an incomplete undo says what is missing", async (t) => {
   await api("POST", "/trash/%2F/empty", { source: "erased" });
   await button(page, "Undo").click();
   await toast(page, /0 messages restored. The restore is incomplete: the trash has lost 3 messages of the selection, because the entry was erased/);
-  await api("DELETE", "/queues/%2F/erased?permanent=true");
+  cleanUp(t, () => api("DELETE", "/queues/%2F/erased?permanent=true"));
 });
 
 test("the page shows the size of the trash, and one line for each entry", async (t) => {
