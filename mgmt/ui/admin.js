@@ -23,7 +23,7 @@ const PASSWORD = { name: "password", label: "Password", type: "password", requir
 export function admin(ctx) {
   const sections = [
     ctx.user.admin && ["users", "Users", users], ctx.user.admin && ["vhosts", "Vhosts", vhosts],
-    ["policies", "Policies", policies], ["shovels", "Shovels", shovels], ["federation", "Federation", federation],
+    ["shovels", "Shovels", shovels], ["federation", "Federation", federation],
     ctx.user.admin && ["acls", "Kafka ACLs", kafkaACLs], ctx.user.admin && ["definitions", "Definitions", definitions],
   ].filter(Boolean);
   const [id, , page] = sections.find(([s]) => s === ctx.rest[0]) ?? sections[0];
@@ -143,7 +143,7 @@ function user(ctx, name) {
       card("Permissions", permissions, permissionForm(ctx, { user: name })),
       card("Topic permissions", topics, button("Add topic permission", () => editTopic())),
       acls,
-      card("Limits", limits, limitForm("user", name)),
+      card("Limits", limits, limitForm("user", name, ctx.query.get("limit"))),
     ],
   };
 }
@@ -173,7 +173,7 @@ function vhosts(ctx, name) {
       { title: "Tags", cell: (v) => badgeList(v.tags.map((t) => badge(t, "Tag"))) },
       { title: "Ready", phone: true, sort: "messages_ready", num: true, cell: (v) => num(v.messages_ready - (v.messages_stored ?? 0)) },
       count("Unacked", "messages_unacknowledged"),
-      { title: "Size", sort: "stored_bytes", num: true, cell: (v) => anchor(bytes(v.stored_bytes), "usage", v.name) },
+      { title: "Stored bytes", sort: "stored_bytes", num: true, cell: (v) => anchor(bytes(v.stored_bytes), "usage", v.name) },
       count("Queues", "queue_count"),
       count("Exchanges", "exchange_count"),
       count("Bindings", "binding_count"),
@@ -191,8 +191,8 @@ function vhost(ctx, name) {
     const [v, list, bounds] = await Promise.all([get(where, {}, signal), get(`${where}/permissions`, {}, signal), get(`/vhost-limits${path(name)}`, {}, signal)]);
     current = v;
     fill(details, facts([
-      ["Description", v.description], ["Tags", v.tags.join(", ")], ["Default queue type", v.default_queue_type || "classic"], ["Ready", num(v.messages_ready - (v.messages_stored ?? 0))], ["Stored in streams", v.messages_stored && num(v.messages_stored)], ["Unacked", num(v.messages_unacknowledged)],
-      ["Size", anchor(bytes(v.stored_bytes), "usage", name)], ["Received", bytes(v.recv_oct)], ["Sent", bytes(v.send_oct)],
+      ["Description", v.description], ["Tags", v.tags.join(", ")], ["Default queue type", v.default_queue_type || "classic"], ["Ready", num(v.messages_ready - (v.messages_stored ?? 0))], ["Messages in streams", v.messages_stored && num(v.messages_stored)], ["Unacked", num(v.messages_unacknowledged)],
+      ["Stored bytes", anchor(bytes(v.stored_bytes), "usage", name)], ["Received", bytes(v.recv_oct)], ["Sent", bytes(v.send_oct)],
     ]));
     fill(permissions, table("Permissions", permissionColumns("user"), list, "No user has access to this vhost."));
     fill(limits, limitFacts(bounds[0]?.value, "No limits."));
@@ -225,7 +225,7 @@ function vhost(ctx, name) {
 
 const APPLY = ["all", "queues", "classic_queues", "quorum_queues", "streams", "exchanges"];
 
-function policies(ctx) {
+export function policies(ctx) {
   const body = h("div", {}), operator = h("div", {});
   const fields = (kind, p) => [
     { name: "name", label: "Name", required: true, value: p?.name, readonly: p !== undefined },

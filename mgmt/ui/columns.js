@@ -31,15 +31,25 @@ export const VHOST = text("Vhost", "vhost"),
   PHONE = { phone: true },
   OPTIONAL = { class: "optional" };
 
+// Browsers have saved choices of columns under these earlier titles.
+const RENAMED = new Map([
+  ["Size", ["Stored bytes", "Body bytes"]],
+  ["Stored", ["Messages"]],
+]);
+
 /**
  * Without a saved choice, "extra" columns are hidden, and a phone shows only the first column and
- * the "phone" columns.
+ * the "phone" columns. A narrow window hides the columns whose minWidth it lacks.
  * @param {string} list @param {Column[]} all
  * @param {() => void} changed
  */
 export function columnChooser(list, [first, ...rest], changed) {
   const key = `firemq.columns.${list}`;
-  const saved = () => localStorage.getItem(key)?.split(",");
+  const saved = () =>
+    localStorage
+      .getItem(key)
+      ?.split(",")
+      .flatMap((title) => RENAMED.get(title) ?? title);
   const visible = () => [
     first,
     ...rest
@@ -48,7 +58,7 @@ export function columnChooser(list, [first, ...rest], changed) {
   ];
   const choose = () => {
     const shown = visible()
-      .filter((c) => !c.optional || innerWidth > 600)
+      .filter((c) => !c.optional || innerWidth >= (c.minWidth ?? 601))
       .map((c) => c.title);
     formDialog(
       "Columns",

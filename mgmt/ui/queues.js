@@ -9,7 +9,7 @@ import { blockedGroups, workQueueFacts } from "./groups.js";
 import { findingsFor } from "./health.js";
 import { groupsOf } from "./kafka.js";
 import { listPage } from "./list.js";
-import { binder, bindingList, messagesOf, publisher, tabs } from "./messages.js";
+import { binder, bindingList, browser, publisher, tabs } from "./messages.js";
 import { objectPage } from "./object.js";
 import { previewDialog } from "./preview.js";
 import { BADGES, FIELDS } from "./queuekeys.js";
@@ -30,6 +30,8 @@ export const features = (q) => [
 ];
 
 const r = (q, name) => rate(q.message_stats?.[`${name}_details`]?.rate);
+
+const bodyBytes = (n) => `${bytes(n)} of bodies`;
 
 const compactionState = (c) => (c.error ? `Failing: ${c.error}` : `${plural(c.removed_messages, "message")} removed, ${bytes(c.dirty_bytes)} waiting`);
 
@@ -82,15 +84,15 @@ export function queues(ctx) {
     empty: "There are no queues here yet.",
     columns: [
       { title: "Name", sort: "name", class: "name", cell: queueLink },
-      VHOST,
-      text("Type", "type"),
-      { title: "Features", cell: (q) => badgeList(features(q)) },
-      { title: "Ready", phone: true, sort: "messages_ready", num: true, cell: (q) => (q.type === "stream" ? h("span", { class: "quiet nowrap" }, `${num(q.messages)} stored`) : num(q.messages_ready)) },
+      { ...VHOST, minWidth: 1000 },
+      text("Type", "type", { minWidth: 1280 }),
+      { title: "Features", minWidth: 1000, cell: (q) => badgeList(features(q)) },
+      { title: "Ready", phone: true, sort: "messages_ready", num: true, cell: (q) => (q.type === "stream" ? h("span", { class: "quiet nowrap" }, `${num(q.messages)} in stream`) : num(q.messages_ready)) },
       count("Unacked", "messages_unacknowledged"),
-      count("Delayed", "messages_delayed"),
+      count("Delayed", "messages_delayed", { minWidth: 1280 }),
       count("Total", "messages", { extra: true }),
-      size("Size", "stored_bytes", { hint: "Stored bytes in all states" }),
-      { title: "Oldest", hint: "Age of the oldest ready message", sort: "oldest_message_age", num: true, cell: (q) => (q.oldest_message_age > 0 ? duration(q.oldest_message_age) : "–") },
+      size("Stored bytes", "stored_bytes", { minWidth: 1280, hint: "Bodies and properties of the messages in all states" }),
+      { title: "Oldest", minWidth: 1280, hint: "Age of the oldest ready message", sort: "oldest_message_age", num: true, cell: (q) => (q.oldest_message_age > 0 ? duration(q.oldest_message_age) : "–") },
       count("Consumers", "consumers", PHONE),
       perSecond("In", "message_stats.publish_details.rate", { hint: "Published" }),
       perSecond("Out", "message_stats.deliver_get_details.rate", { hint: "Deliveries, including basic.get" }),
@@ -176,9 +178,9 @@ function queue(ctx, vhost, name) {
     clients.hidden = !stream;
     if (stream) fill(clients, q.consumers !== q.kafka_consumers && card("Consumers", consumerTable(q.consumer_details)), await streamClients(q, signal));
     fill(tiles,
-      tile(stream ? "Stored" : "Ready", num(q.messages_ready), bytes(q.message_bytes_ready) + (age > 0 ? `, oldest ${duration(age)}` : "")),
-      stream ? tile("Max lag", num(q.max_offset_lag), q.max_offset_lag === 1 ? "message" : "messages") : tile("Unacked", num(q.messages_unacknowledged), bytes(q.message_bytes_unacknowledged)),
-      q.messages_delayed > 0 && tile("Delayed", num(q.messages_delayed), bytes(q.message_bytes_delayed)),
+      tile(stream ? "Messages" : "Ready", num(q.messages_ready), (stream ? `${bytes(q.message_bytes_ready)} stored` : bodyBytes(q.message_bytes_ready)) + (age > 0 ? `, oldest ${duration(age)}` : "")),
+      stream ? tile("Max lag", num(q.max_offset_lag), q.max_offset_lag === 1 ? "message" : "messages") : tile("Unacked", num(q.messages_unacknowledged), bodyBytes(q.message_bytes_unacknowledged)),
+      q.messages_delayed > 0 && tile("Delayed", num(q.messages_delayed), bodyBytes(q.message_bytes_delayed)),
       q.messages_retrying > 0 && tile("Waiting retries", num(q.messages_retrying), "included in Delayed"),
       q.messages_dlx > 0 && tile("Retained", num(q.messages_dlx), "awaiting a dead-letter retry"),
       tile("In", r(q, "publish"), `${num(q.message_stats?.publish ?? 0)} published`),
@@ -189,7 +191,8 @@ function queue(ctx, vhost, name) {
     fill(details, facts([
       ["Vhost", q.vhost], ["Type", q.type], ["Durable", q.durable ? "yes" : "no"], ["Auto-delete", q.auto_delete ? "yes" : "no"],
       ["Owner", q.owner_pid_details && anchor(q.owner_pid_details.name, "connections", q.owner_pid_details.name)],
-      ["Persistent", stream ? null : `${plural(q.messages_persistent, "message")}, ${bytes(q.message_bytes_persistent)}`],
+      ["Persistent", stream ? null : `${plural(q.messages_persistent, "message")}, ${bodyBytes(q.message_bytes_persistent)}`],
+      ["Stored bytes", bytes(q.stored_bytes)],
       ["Oldest ready message", age > 0 ? `since ${date(Date.now() - age)}` : null],
       ["Head message timestamp", q.head_message_timestamp ? date(q.head_message_timestamp * 1000) : null],
       ["Offsets", stream && q.messages ? `${num(q.first_offset)} to ${num(q.committed_offset)}` : null], ["Segments", q.segments],
@@ -241,7 +244,7 @@ function queue(ctx, vhost, name) {
         { id: "state", title: "State", content: [clients, groups, range, twoColumns(lengths.el, flow.el), twoColumns(card("Details", details), card("Policies", policies)), consumers] },
         { id: "bindings", title: "Bindings", content: [bindings.content, card("Bind to an exchange", binder(vhost, { to: { kind: "q", name } }))] },
         { id: "publish", title: "Publish", content: card("Publish a message to this queue", publisher(vhost, "", name)) },
-        { id: "messages", title: "Messages", load: async () => messagesOf(ctx, vhost, name, await isStream) },
+        { id: "messages", title: "Messages", load: async () => browser(ctx, vhost, name, { stream: await isStream }) },
       ]),
     ],
   });

@@ -15,7 +15,7 @@ import {
   withTabs,
 } from "./dom.js";
 import { NAME_FIELD, formDialog, vhostField, without } from "./form.js";
-import { groupsOf, kafkaGroups } from "./kafka.js";
+import { groupsOf } from "./kafka.js";
 import { listPage } from "./list.js";
 import { exchangeLink } from "./messages.js";
 import { objectPage } from "./object.js";
@@ -32,8 +32,8 @@ const tiers = (s) =>
   bytes(s.message_bytes) + (s.offloaded_bytes ? ` (${bytes(s.local_bytes)} on disk)` : "");
 
 const FIGURES = [
-  count("Stored", "messages", PHONE),
-  { title: "Size", sort: "message_bytes", num: true, cell: tiers },
+  count("Messages", "messages", PHONE),
+  { title: "Stored bytes", sort: "message_bytes", num: true, cell: tiers },
   count("Consumers", "consumers"),
   count("Max lag", "max_offset_lag", PHONE),
 ];
@@ -93,15 +93,13 @@ function create(ctx, what, isSuper) {
 export function streams(ctx) {
   const [tab = "", vhost, name] = ctx.rest;
   if (tab === "super" && name) return superStream(ctx, vhost, name);
-  const page = tab === "kafka" ? kafkaGroups(ctx, vhost, name) : list(ctx, tab === "super");
   return withTabs(
-    page,
+    list(ctx, tab === "super"),
     "Kinds of streams",
     "streams",
     [
       ["", "Streams"],
       ["super", "Super streams"],
-      ["kafka", "Kafka groups"],
     ],
     tab,
   );

@@ -51,7 +51,7 @@ test("a purge counts retained dead letters, and asks again if messages arrive", 
   await dialog.getByText("Nothing was changed").waitFor();
   await checkPage(page, "preview-purge");
   await publish("safe", 1);
-  await dialog.getByLabel("Also accept the loss").check();
+  await dialog.getByLabel("Also accept the removal").check();
   await button(dialog, "Purge").click();
   await toast(page, "Purged.");
   assert.equal((await api("GET", "/inventory/%2F/queues/safe")).value.total, 0);
@@ -84,6 +84,7 @@ test("policies and imports show their losses, with names as text", async (t) => 
   await checkPage(page, "preview-policy");
   await button(dialog, "Cancel").click();
 
+  await page.getByRole("link", { name: "Admin", exact: true }).click();
   await page.getByRole("link", { name: "Definitions" }).click();
   const buffer = Buffer.from(JSON.stringify({ policies: [{ vhost: "/", name: "wide", ...policy(1, 2) }] }));
   await page.getByLabel("File").setInputFiles({ name: "cap.json", mimeType: "application/json", buffer });

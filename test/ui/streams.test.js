@@ -28,7 +28,7 @@ test("the overview leads to the consumer with the largest lag", async (t) => {
   await declare(t, "work", {}, ["a"]);
   const page = await open(t);
   await page.getByText("in 2 streams").waitFor();
-  assert.deepEqual([await tile(page, "Ready"), await tile(page, "Stored")], ["1", "62"]);
+  assert.deepEqual([await tile(page, "Ready"), await tile(page, "Stream messages")], ["1", "62"]);
   await checkPage(page, "stream-overview");
 
   await page.getByText("in 2 streams").click();
@@ -47,14 +47,14 @@ test("the overview leads to the consumer with the largest lag", async (t) => {
   await checkPage(page, "stream");
 
   await page.getByRole("link", { name: "Queues" }).first().click();
-  await page.getByRole("cell", { name: "60 stored" }).waitFor();
+  await page.getByRole("cell", { name: "60 in stream" }).waitFor();
   await checkPage(page, "stream-queues");
 });
 
 test("a stream is browsed from first, last, an offset and a time", async (t) => {
   const page = await open(t, { hash: "#/queues/%2F/events?tab=messages", expected: [400], timezoneId: "Asia/Tokyo" });
   await button(page, "#19").waitFor();
-  for (const name of ["Peek", "Take", "List", "Move…", "Delete…", "Purge"]) assert.equal(await button(page, name).count(), 0, name);
+  for (const name of ["Take…", "Move…", "Delete…", "Purge"]) assert.equal(await button(page, name).count(), 0, name);
   assert.equal(await page.locator(".message input").count(), 0);
   await button(page, "More").click();
   await page.getByText("40 shown").waitFor();
