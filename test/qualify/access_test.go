@@ -22,13 +22,23 @@ func (t *tenant) newIntruder(name, permitted string) intruder {
 	t.healthy().call("PUT", "/api/users/"+name, arguments{"password": name, "tags": "policymaker"})
 	t.put("permissions", name, arguments{"configure": permitted, "write": permitted, "read": permitted})
 	t.declare(name, nil)
-	return intruder{t, name}
+	i := intruder{t, name}
+	// A refusal proves something only if the user may fill and read a queue of its own.
+	own := []string{"trash", "restore", name, "--to", name, "--dry-run"}
+	if result := i.runAsUser(own...); result.Code != 0 && !strings.Contains(result.Stderr, "low on memory or disk") {
+		t.Fatalf("%v fails for the user %s: %s", own, name, result.Stderr)
+	}
+	return i
+}
+
+func (i intruder) runAsUser(command ...string) brokertest.Result {
+	login := []string{"--vhost", i.name, "--url", "http://" + pick(i.campaign, i.members...).Addr("http"), "--user", i.user, "--pass", i.user}
+	return brokertest.Run(i, "", nil, slices.Concat([]string{"ctl"}, command, login)...)
 }
 
 // try runs a command, which may fail, but must show none of the messages.
 func (i intruder) try(command ...string) {
-	login := []string{"--vhost", i.name, "--url", "http://" + pick(i.campaign, i.members...).Addr("http"), "--user", i.user, "--pass", i.user}
-	result := brokertest.Run(i, "", nil, slices.Concat([]string{"ctl"}, command, login)...)
+	result := i.runAsUser(command...)
 	if result.Code == 2 {
 		i.Fatalf("%v is not a valid command: %s", command, result.Stderr)
 	}
@@ -71,7 +81,7 @@ func (r *round) trespass() {
 		a := pick(r.campaign, r.archives...)
 		t, queue = a.tenant, a.queue
 	}
-	visitor := t.newIntruder("visitor", "^visitor$")
+	visitor := t.newIntruder("visitor", `^(visitor|amq\.default)$`)
 	visitor.tryCommands(queue)
 	visitor.tryClients(queue, queueClients...)
 }

@@ -95,5 +95,7 @@ func (t *tenant) purgeAndUndo(command []string) {
 	if a.undo = undoCommand(result); a.undo != nil {
 		lost = a.restore()
 	}
-	a.sink.excuse(lost)
+	for _, s := range t.lanes[i].sinks() {
+		s.excuse(lost)
+	}
 }

@@ -37,10 +37,11 @@ func (c *campaign) metric(n *node, series string) int {
 	return int(value)
 }
 
-// countEvictions counts since the leader's start.
+// countEvictions counts since the leader's start. It omits those at a queue's own bound, which need no
+// shortage.
 func (r *round) countEvictions() (evictions int) {
 	leader := r.healthy()
-	for _, cause := range []string{"queue_size", "size", "disk", "memory"} {
+	for _, cause := range []string{"size", "disk", "memory"} {
 		evictions += r.metric(leader, fmt.Sprintf("firemq_trash_messages_removed_total{cause=%q}", cause))
 	}
 	return evictions

@@ -42,6 +42,7 @@ type round struct {
 	archival *tenant   // has the operator's large queues
 	noisy    []*tenant // exceed their limits
 
+	drops    *source // see startDrops
 	archives []*archive
 	names    int // of lanes and archives so far
 
@@ -165,7 +166,7 @@ func (r *round) audit() {
 	for _, t := range r.tenants() {
 		t.resumeConsumers()
 		for _, l := range t.lanes {
-			all = append(all, l.sink)
+			all = append(all, l.sinks()...)
 			if !l.needsRoom {
 				selfDraining = append(selfDraining, l.sink)
 			}

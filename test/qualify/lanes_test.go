@@ -25,9 +25,18 @@ type lane struct {
 	name   string
 	source *source
 	sink   *sink
-	entry  string // the first queue so far
+	// settled has the messages that a retrying consumer has acknowledged. It is nil for other lanes.
+	settled *sink
+	entry   string // the first queue so far
 	// needsRoom marks a lane with a stage that stores as much as it frees. A full vhost may stop it.
 	needsRoom bool
+}
+
+func (l *lane) sinks() []*sink {
+	if l.settled == nil {
+		return []*sink{l.sink}
+	}
+	return []*sink{l.sink, l.settled}
 }
 
 // newLane returns a lane with one queue and its consumer.
@@ -72,7 +81,9 @@ func (t *tenant) startRandomLane() {
 		}
 	}
 	if t.uses("early delivery") && supportsEarlyDelivery(t.campaign) {
-		l.sink.allowEarly()
+		for _, s := range l.sinks() {
+			s.allowEarly()
+		}
 		t.put("policies", l.name, arguments{"pattern": "^" + l.name + "$", "definition": arguments{"deliver-early": true}})
 	}
 	if t.uses("delays") && t.rng.IntN(2) == 0 {
@@ -218,6 +229,7 @@ func (l *lane) declareRetryLoop(args arguments) client {
 	l.put("exchanges", retries, arguments{"type": "fanout", "durable": true})
 	l.declare(retries, arguments{"x-message-ttl": 50, "x-dead-letter-exchange": retries})
 	l.sink.contract = anyOrder
+	l.settled = l.load.newSink("the acks of "+l.sink.name, anyOrder, l.source)
 	queues := []string{l.entry, l.name + "-copy"}[:1+l.rng.IntN(2)]
 	l.note("  %s retries through %d queues", l.name, len(queues))
 	for _, queue := range queues {
@@ -236,6 +248,7 @@ func (l *lane) retry(queue string) client {
 		if l.poisoned.Load() && (d.DeliveryTag%poisonEvery == 0 || hasDiedIn(d, l.name+"-retries")) {
 			return d.Reject(false)
 		}
+		l.settled.deliver(d.Body, d.Redelivered)
 		return d.Ack(false)
 	})
 }
@@ -310,6 +323,7 @@ func (t *tenant) startStreamLanes() {
 func (t *tenant) startDrops() {
 	s := t.load.newSource("drops", false)
 	s.padding = strings.Repeat("x", maxPadding/4)
+	t.drops = s
 	t.declare(s.name, arguments{"x-max-length": 10})
 	t.bind(loadExchange, s.name, s.routingKey())
 	t.load.publishers.run("publisher "+s.name, t.nodes, publishAMQP(s))

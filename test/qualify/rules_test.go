@@ -74,13 +74,18 @@ func (r *round) removeByRule() {
 }
 
 // countRemovals returns a check that the broker has counted at least so many removals from now on.
-// Other queues add to the counter.
+// Other queues add to the counter, so the check subtracts the busiest of them.
 func (r *round) countRemovals(reason string) func(removed int) error {
 	series := fmt.Sprintf("firemq_messages_removed_total{reason=%q}", reason)
 	term := r.term()
 	before := r.metric(r.healthy(), series)
+	dropsBefore := confirmed(r.drops) + batchSize // one batch may have been counted before its confirms
 	return func(removed int) error {
-		counted := r.metric(r.healthy(), series) - before
+		others := 0
+		if reason == "max_length" {
+			others = max(confirmed(r.drops)-dropsBefore, 0)
+		}
+		counted := r.metric(r.healthy(), series) - before - others
 		if counted < removed && r.term() == term { // a new leader counts from 0
 			return fmt.Errorf("%s has grown by %d, and %d messages are gone", series, counted, removed)
 		}

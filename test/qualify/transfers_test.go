@@ -16,7 +16,8 @@ func (r *round) transferMessages() {
 	a := &archive{tenant: r.archival, queue: r.newName("source")}
 	length := a.fill(pick(r.campaign, 1, 4, 16) << 20)
 	to, dead := r.newName("destination"), r.newName("overflow")
-	a.declare(dead, arguments{"x-max-length": pick(r.campaign, length/4, length)})
+	overflow := pick(r.campaign, length/4, length)
+	a.declare(dead, arguments{"x-max-length": overflow})
 	a.declare(to, deadLettersTo(dead, arguments{"x-max-length": length / 2}))
 	arrived := func() int { return a.lengthOf(to) + a.lengthOf(dead) }
 
@@ -30,6 +31,9 @@ func (r *round) transferMessages() {
 		})
 	}
 	r.note("  %d messages: status %d: %s", length, result.Code, strings.TrimSpace(result.Stdout+result.Stderr))
+	if (result.Code == 0) != (overflow == length) {
+		r.Errorf("report: a transfer into room for %d of %d messages has the status %d", length/2+overflow, length, result.Code)
+	}
 	if result.Code == 0 {
 		r.await("report: all messages of a successful transfer have arrived", func() error { return expectCount(arrived(), length) })
 	}
