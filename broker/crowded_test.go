@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -46,6 +47,8 @@ func digestOf(lines []string) string {
 	return fmt.Sprintf("%.8x", sha256.Sum256([]byte(strings.Join(lines, "\n"))))
 }
 
+// The features beyond exactFeatures can start several timers of the broker for the same instant, which
+// then fire in a random order.
 var (
 	exactFeatures = []string{
 		"trash", "quorum", "groups", "early delivery", "ttl", "length limit", "rejects", "delivery limit",
@@ -70,6 +73,7 @@ type crowd struct {
 }
 
 func runCrowded(t *testing.T, seed uint64, features []string, reached map[string]int) (history []string) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // parallel goroutines would not replay
 	synctest.Test(t, func(t *testing.T) {
 		source := rand.NewPCG(seed, 0)
 		c := &crowd{modelLedger: newModelLedger(t), rand: rand.New(source), reached: reached, sent: map[string]*sentMessage{}}

@@ -37,11 +37,12 @@ type Owner struct {
 	memory      memory
 	drains      drains
 
-	mu        sync.Mutex // a leaf
-	waiting   map[*Client]*waiter
-	loans     loans
-	scheduled bool // a review
-	ticking   bool
+	mu             sync.Mutex // a leaf
+	waiting        map[*Client]*waiter
+	waits, reviews uint64 // so far
+	loans          loans
+	scheduled      bool // a review
+	ticking        bool
 }
 
 // limits is immutable.

@@ -2,6 +2,8 @@ package quota
 
 import (
 	"cmp"
+	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/firemq/firemq/internal/monotonic"
@@ -22,7 +24,8 @@ type waiter struct {
 	size   int64  // of the message in all its destinations
 	routed bool   // the message has arrived
 	kind   waitKind
-	ticks  int // for which it has waited
+	ticks  int    // for which it has waited
+	serial uint64 // counts the owner's waits
 }
 
 type waitKind uint8
@@ -70,6 +73,8 @@ func (o *Owner) addWaiter(c *Client, w waiter) {
 	if o.waiting == nil {
 		o.waiting = map[*Client]*waiter{}
 	}
+	o.waits++
+	w.serial = o.waits
 	o.waiting[c] = &w
 	o.scheduleReview() // the space may have changed since the client's check
 	warn := s.loggedAt == 0 || now-s.loggedAt > int64(logInterval)
@@ -100,21 +105,29 @@ func (o *Owner) scheduleReview() {
 	}
 }
 
-// review resumes the clients that may publish now. Their order is random, so that the fastest one does
-// not take the freed space each time.
+// review resumes the clients that may publish now. It shuffles them, so that the fastest one does not
+// take the freed space each time. Unlike a map's order, the shuffle repeats in a simulation.
 func (o *Owner) review() {
+	type blocked struct {
+		*Client
+		waiter
+	}
 	o.mu.Lock()
 	o.scheduled = false
 	o.wantsReview.Store(true)
-	waiting := make(map[*Client]waiter, len(o.waiting))
+	waiting := make([]blocked, 0, len(o.waiting))
 	for c, w := range o.waiting {
-		waiting[c] = *w
+		waiting = append(waiting, blocked{c, *w})
 	}
+	o.reviews++
+	random := rand.New(rand.NewPCG(o.reviews, o.waits))
 	o.scheduleTick()
 	o.mu.Unlock()
-	for c, w := range waiting {
-		if c.mayResume(w) {
-			c.unblock(w.space)
+	slices.SortFunc(waiting, func(a, b blocked) int { return cmp.Compare(a.serial, b.serial) })
+	random.Shuffle(len(waiting), func(i, j int) { waiting[i], waiting[j] = waiting[j], waiting[i] })
+	for _, b := range waiting {
+		if b.mayResume(b.waiter) {
+			b.unblock(b.waiter.space)
 		}
 	}
 }
@@ -166,5 +179,5 @@ func (o *Owner) tick() {
 // borrowsBefore prefers small messages, because a worker's results are smaller than its jobs.
 func (o *Owner) borrowsBefore(a, b *Client) bool {
 	x, y := o.waiting[a], o.waiting[b]
-	return cmp.Or(cmp.Compare(a.loan.failures, b.loan.failures), cmp.Compare(x.size, y.size), cmp.Compare(y.ticks, x.ticks)) < 0
+	return cmp.Or(cmp.Compare(a.loan.failures, b.loan.failures), cmp.Compare(x.size, y.size), cmp.Compare(x.serial, y.serial)) < 0
 }
