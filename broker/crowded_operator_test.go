@@ -161,10 +161,14 @@ func (c *crowd) move() {
 	}
 	c.log("move from %s to %s in %s, drops: %t", request.Queue, request.To, from.name, request.AllowDrops)
 	c.reorder(from.bodies(func(m modelMessage) bool { return m.queue == request.Queue })...)
+	var results []Transferred // of the preview and the move
 	from.reviewed(func(*Review) *Error {
-		_, e := from.Transfer(new(request))
+		r, e := from.Transfer(new(request))
+		results = append(results, r)
 		return e
 	}, func() {})
+	// Consumers and dead letters can only make more room than a preview expects.
+	c.require(results[1].Done > 0 || results[0].Done == 0, "report: the preview was %+v, and the move has done nothing: %v", results[0], results[1].Reason)
 }
 
 func (c *crowd) changeLimit() {

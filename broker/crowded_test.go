@@ -22,9 +22,9 @@ func TestSimulationOfACrowdedBroker(t *testing.T) {
 	reached := map[string]int{}
 	seeds := seeded.Each(t, 6, 200, func(t *testing.T, seed uint64) { runCrowded(t, seed, crowdFeatures, reached) })
 	t.Log(reached)
-	for _, event := range []string{"alarm", "limit", "eviction"} {
+	for _, event := range []string{"alarm", "limit", "eviction", "undo"} {
 		if seeds >= 6 && reached[event] == 0 {
-			t.Errorf("no seed has reached any %s, so the resources were not scarce", event)
+			t.Errorf("no seed has reached any %s, so its checks have not run", event)
 		}
 	}
 }

@@ -166,6 +166,23 @@ func TestTransferStopsAtALimitWithinOneBatch(t *testing.T) {
 	}
 }
 
+func TestReplayPassesAMessageThatALimitRefuses(t *testing.T) {
+	n := newTestNode(t)
+	n.classic("dead")
+	n.classic("work", deadLetterTo("dead")...)
+	n.classic("audit")
+	n.ok(n.BindQueue("work", "amq.topic", "#", nil))
+	for _, key := range []string{"audited", "plain"} {
+		n.publish("amq.topic", key, key)
+		n.nackHead("work", false)
+	}
+	n.ok(n.BindQueue("audit", "amq.topic", "audited", nil))
+	n.ok(n.b.SetVHostLimit("/", quota.MaxBytes, 1))
+	n.transfer(Transfer{Browse: Browse{Queue: "dead"}, Deed: Replay, Through: true})
+	n.expect("work", "plain")
+	n.expect("dead", "audited")
+}
+
 func TestLimitsOnExchangesAndBindings(t *testing.T) {
 	n := newTestNode(t)
 	n.ok(n.b.ReplaceVHostLimits("/", Limits{quota.MaxExchanges: 1, quota.MaxBindings: 1}))

@@ -63,7 +63,8 @@ func (q *Queue) rowsOf(match func(*trash.Entry) bool) (rows []*trash.Row) {
 // bracket precedes a removal from these entries. Its record precedes those of the removal, so no crash
 // can hide the loss. The caller calls done afterwards. No lock is held.
 func (tr *Trash) bracket(why trash.Cause, rows ...*trash.Row) (done func()) {
-	rows = slices.DeleteFunc(rows, func(r *trash.Row) bool { return r.Weight == trash.Expected })
+	// Routine evictions happen all the time, so only the first one of an entry gets a record.
+	rows = slices.DeleteFunc(rows, func(r *trash.Row) bool { return r.Weight == trash.Expected && tr.ledger().ShowsLoss(r) })
 	if len(rows) == 0 || why == trash.Restored || why == trash.TimedOut || tr.b.topo.recovering() {
 		return func() {}
 	}

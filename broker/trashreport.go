@@ -41,21 +41,28 @@ func (tr *Trash) compare(c *Conn, f TrashFilter, a *Transfer, result *TrashResto
 		entry := TrashFilter{Name: f.Name, Held: f.Held, ID: f.ID}
 		missing.Unknown = len(tr.List(c, entry)) == 0 && tr.selectedRows(c, &entry) == nil
 	}
-	if f.ID != 0 || f.Since != 0 { // any other restore has a note
-		missing.Unacked = tr.countUnacked(c, &f, func(*keptObject) bool { return true })
+	if (f.ID != 0 || f.Since != 0) && result.Failed == 0 { // any other restore has a note or an error
+		tr.countOutstanding(c, &f, func(*keptObject) bool { return true }, &missing)
 	}
 	tr.report(c, &f, rows, missing, result)
 }
 
-// countUnacked counts the deliveries of the selected deleted queues that the user may read.
-func (tr *Trash) countUnacked(c *Conn, f *TrashFilter, selects func(*keptObject) bool) (n int) {
+// countOutstanding adds the messages that the selected deleted queues still have, if the user may read them.
+func (tr *Trash) countOutstanding(c *Conn, f *TrashFilter, selects func(*keptObject) bool, missing *trash.Missing) {
 	for _, o := range tr.namedObjects(c, f) {
 		selected := f.Matches(new(o.Entry(0))) && selects(&o) // also if its definition has returned
-		if o.Kind == inventory.Queue && selected && c.mayReadTrash(o.queues...) == nil {
-			n += o.queues[0].Contents().Messages[inventory.Unacked]
+		if o.Kind != inventory.Queue || !selected || c.mayReadTrash(o.queues...) != nil {
+			continue
+		}
+		// The deliveries come first, because a message can pass from them to the trash meanwhile.
+		q := o.queues[0]
+		q.mu.Lock()
+		missing.Unacked += min(q.sm.Unacked(), q.persistent) // the trash keeps no transient message
+		q.mu.Unlock()
+		if !c.review.isDryRun() {
+			missing.Left += o.binned(o.ID).Messages
 		}
 	}
-	return n
 }
 
 // report adds the losses of rows to what is missing. Only a selection by ID or by time stands for an
@@ -103,7 +110,7 @@ func (tr *Trash) compareRange(c *Conn, f TrashFilter, among trashRange, result *
 		part := &TrashFilter{Reason: reason, Since: f.Since, Until: f.Until}
 		rows = append(rows, slices.DeleteFunc(tr.selectedRows(c, part), func(r trash.Row) bool { return outside(r.ID) || !selects(r.Source()) })...)
 		missing.Withheld += len(slices.DeleteFunc(tr.withheld(c, part, selects), outside))
-		missing.Unacked += tr.countUnacked(c, part, func(o *keptObject) bool { return !outside(o.ID) && selects(o.Source()) })
+		tr.countOutstanding(c, part, func(o *keptObject) bool { return !outside(o.ID) && selects(o.Source()) }, &missing)
 	}
 	summary, found := tr.ledger().Summary(c.vhost.name)
 	overlaps := found && f.ID != 0 && summary.ID >= f.ID && summary.From <= among.last

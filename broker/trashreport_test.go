@@ -75,6 +75,19 @@ func TestUndoByTimeCountsTheDropsThatTheTrashRefused(t *testing.T) {
 	})
 }
 
+func TestCrashDoesNotHideTheEvictionOfDrops(t *testing.T) {
+	eachInterruption(t, func(n *dirNode, interrupt func()) {
+		since := n.clock.Load()
+		n.classic("q", number("x-max-length", 0))
+		n.put("q", repeated("a", 10))
+		n.squeeze(0)
+		interrupt()
+		r, e := n.tryUndelete(TrashFilter{Name: "q", Since: since}, "")
+		n.ok(e)
+		n.same("missing", fmt.Sprint(r.missing), "the trash has lost 10 messages of the selection, because free disk space was low")
+	})
+}
+
 func TestUndoOfAPartlyEvictedPurge(t *testing.T) {
 	eachInterruption(t, func(n *dirNode, interrupt func()) {
 		n.classic("q")

@@ -173,6 +173,7 @@ func (tr *Trash) restore(c *Conn, f TrashFilter, a *Transfer) (TrashRestored, *E
 	} else {
 		e = x.Run()
 		result.noteLifetime(queueOf(x.To[0]), a)
+		result.noteDelayedExcess(queueOf(x.To[0]))
 	}
 	if e == nil && !result.More {
 		tr.releaseObjects(c, f)
@@ -197,6 +198,21 @@ func (r *TrashRestored) noteLifetime(to *Queue, a *Transfer) {
 		r.note("Queue '%s' is not durable, so a restart deletes the restored messages. Consume them, or move them to a durable queue.", to.name)
 	case to.autoDelete:
 		r.note("Queue '%s' is deleted when its last consumer leaves, with the restored messages that it still has.", to.name)
+	}
+}
+
+// noteDelayedExcess warns of a length limit that delayed messages meet only when they are due. They
+// are restored nevertheless, because a queue with consumers can validly have any number of them.
+func (r *TrashRestored) noteDelayedExcess(to *Queue) {
+	cfg := &to.settings.Load().Config
+	if r.Done == 0 || r.More || cfg.Overflow != queue.DropHead || to.IsStream() {
+		return
+	}
+	to.mu.Lock()
+	defer to.mu.Unlock()
+	retries, retryBytes := to.sm.Retries() // HasRoom counts them
+	if n := to.sm.Delayed() - retries; n > 0 && !to.sm.HasRoom(cfg, n, to.sm.DelayedBytes()-retryBytes) {
+		r.note("Queue '%s' will exceed its length limit when its delayed messages are due. Consume messages before that, or raise the limit.", to.name)
 	}
 }
 

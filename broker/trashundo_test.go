@@ -76,17 +76,48 @@ func TestUndoIsIncompleteWhileConsumersHoldMessages(t *testing.T) {
 	}
 }
 
-func TestRestoreOfDelayedMessagesStopsAtALengthLimit(t *testing.T) {
+func TestUndoIsIncompleteIfMessagesReturnBehindIt(t *testing.T) {
 	n := newTestNode(t).useTrash(TrashOptions{})
-	n.quorum("q", number("x-max-length", 3))
-	n.putDelayed("", "q", "a b c")
-	n.purgeAll("q")
-	n.put("q", "d e")
-	if r := n.restoreMessages(TrashFilter{Name: "q"}, Transfer{}); r.Done != 1 || r.Failed != 2 {
-		t.Fatalf("the result is %+v", r)
+	n.classic("q")
+	n.put("q", "a b c")
+	n.fetch("q")
+	n.ok(n.queueDeletion("q")(nil))
+	undo := TrashFilter{Name: "q", ID: n.b.Trash().List(n.Conn, TrashFilter{Name: "q"})[0].ID}
+	first, e := n.b.Trash().Restore(n.Conn, undo, &Transfer{Browse: Browse{From: Before(StageReady), Limit: 1}})
+	n.ok(e)
+	n.ok(n.ch.Reject(1, true))
+	n.end()
+	last, e := n.b.Trash().Restore(n.Conn, undo, &Transfer{Browse: Browse{From: first.Next}})
+	n.ok(e)
+	if first.Done+last.Done != 2 || last.missing == nil || last.missing.Left != 1 {
+		t.Fatalf("the undo has restored %d and %d, and misses %v", first.Done, last.Done, last.missing)
 	}
-	n.elapse(5000)
-	n.expect("q", "d e a")
+}
+
+func TestUndoDoesNotWaitForTransientDeliveries(t *testing.T) {
+	n := newTestNode(t).useTrash(TrashOptions{})
+	n.classic("q")
+	n.publishKey("q", "transient", false)
+	n.put("q", "a")
+	n.fetch("q")
+	n.ok(n.queueDeletion("q")(nil))
+	undo := TrashFilter{Name: "q", ID: n.b.Trash().List(n.Conn, TrashFilter{Name: "q"})[0].ID}
+	if r := n.restoreMessages(undo, Transfer{}); r.Done != 1 || r.missing != nil {
+		t.Fatalf("the undo has restored %d, and misses %v", r.Done, r.missing)
+	}
+}
+
+func TestRestoreWarnsOfDelayedMessagesThatWillNotFit(t *testing.T) {
+	for limit, warnings := range map[int64]int{4: 1, 5: 0} {
+		n := newTestNode(t).useTrash(TrashOptions{})
+		n.quorum("q", number("x-max-length", limit))
+		n.putDelayed("", "q", "a b c")
+		n.purgeAll("q")
+		n.put("q", "d e")
+		if r := n.restoreMessages(TrashFilter{Name: "q"}, Transfer{}); r.Done != 3 || len(r.Notes) != warnings {
+			t.Errorf("under the limit %d, the result is %+v", limit, r)
+		}
+	}
 }
 
 func TestRestoreWarnsOfADestinationThatCanLoseItsMessages(t *testing.T) {

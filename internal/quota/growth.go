@@ -109,10 +109,3 @@ func (c *Client) PublishesForBroker() {
 	}
 	c.probing.Store(!s.AllowsGrowth())
 }
-
-// MayStoreCopy reports whether the broker may store a copy of a message for the client, which then has
-// to acknowledge it. A small one is always allowed if the client has no other, so that a worker can start.
-func (c *Client) MayStoreCopy(size int64, hasOthers bool) bool {
-	s := c.FullVHost()
-	return s.AllowsGrowth() || !hasOthers && size <= s.startBytes()
-}

@@ -3,7 +3,6 @@ package mqtt
 import (
 	"errors"
 	"log/slog"
-	"time"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/message"
@@ -22,9 +21,6 @@ const (
 	batchMessages = 256
 	batchBytes    = 256 << 10
 )
-
-// spacePollInterval is how often a retained message checks a full vhost for room.
-const spacePollInterval = 250 * time.Millisecond
 
 // outgoing is one of three things: a delivery, a request for retained messages, or a retry.
 type outgoing struct {
@@ -72,8 +68,8 @@ func (s *client) dropBacklog() {
 	if s.system != nil {
 		s.system.timer.Stop()
 	}
-	if s.spacePoll != nil {
-		s.spacePoll.Stop()
+	if s.postponed != nil {
+		s.postponed.timer.Stop()
 	}
 	s.Lock()
 	defer s.Unlock()
@@ -130,7 +126,7 @@ func (s *client) peek(idle bool) (next outgoing, room, ok bool) {
 }
 
 // blocked is returned instead of a size for a message that waits for the Receive Maximum, a disk read,
-// room in its vhost, or the values of the $SYS topics.
+// or the values of the $SYS topics.
 const blocked = -1
 
 func (s *client) sendNext(next *outgoing, room bool) (size int, err error) {
@@ -159,6 +155,9 @@ func (s *client) sendNext(next *outgoing, room bool) (size int, err error) {
 func (s *client) sendRetained(request *retainedRequest, room bool) (int, error) {
 	sub := request.sub
 	if s.retained == nil {
+		s.retained = s.postponed.takePass(request)
+	}
+	if s.retained == nil {
 		s.retained = &retainedPass{cursor: newTopicCursor(sub.pattern, false)}
 	}
 	pass := s.retained
@@ -180,8 +179,12 @@ func (s *client) sendRetained(request *retainedRequest, room bool) (int, error) 
 	}
 	p := m.publish()
 	p.Topic = s.hub.mapping.delivered(p.Topic)
-	if p.QoS = min(p.QoS, sub.options.QoS()); p.QoS > 0 && (!room || !s.mayStore(p)) {
+	if p.QoS = min(p.QoS, sub.options.QoS()); p.QoS > 0 && !room {
 		return blocked, nil
+	}
+	if p.QoS > 0 && !s.mayStoreCopy() {
+		s.postponeRetained(request)
+		return 0, nil
 	}
 	if pass.cursor.done {
 		pass.system = pass.system[1:]
@@ -195,22 +198,6 @@ func (s *client) sendRetained(request *retainedRequest, room bool) (int, error) 
 		p.Properties = wire.AppendNumber(p.Properties, wire.SubscriptionID, sub.id)
 	}
 	return s.send(p, flight{awaits: ackFor(p.QoS)})
-}
-
-// mayStore reports whether the vhost's limit allows the session's own copy of a retained message.
-// Otherwise it arranges another attempt.
-func (s *client) mayStore(p *wire.Publish) bool {
-	s.Lock()
-	hasOthers := s.session.flights.sent > 0
-	s.Unlock()
-	if !s.session.persistent || s.Conn.Limits().MayStoreCopy(int64(p.Size(s.version)), hasOthers) {
-		return true
-	}
-	if s.spacePoll == nil {
-		s.spacePoll = time.AfterFunc(spacePollInterval, s.wakeBacklog)
-	}
-	s.spacePoll.Reset(spacePollInterval)
-	return false
 }
 
 func (s *client) endRetainedPass(request *retainedRequest) error {

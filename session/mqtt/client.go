@@ -2,7 +2,6 @@ package mqtt
 
 import (
 	"errors"
-	"time"
 
 	"github.com/firemq/firemq/broker"
 	wire "github.com/firemq/firemq/internal/frames/mqtt"
@@ -43,7 +42,7 @@ type client struct {
 	unfinished   bool // a request continues in a later turn
 	loggedDenial bool
 	retained     *retainedPass              // of the first element of backlog
-	spacePoll    *time.Timer                // see mayStore; may be nil
+	postponed    *postponedRetained         // nil until the vhost lacks room for a retained message
 	system       *systemWatch               // nil without a $SYS subscription
 	imported     map[string][]route.Binding // see findImported; nil before the first UNSUBSCRIBE
 

@@ -289,6 +289,7 @@ func (s *client) unsubscribe(packet []byte) error {
 	return s.eachFilter(&request, visit, func() error {
 		if cancelsRetained {
 			s.cancelRetained()
+			s.postponed.dropCancelled()
 		}
 		s.replySubscribe(wire.TypeUnsuback, request.ID, reasons)
 		if s.Withheld() {

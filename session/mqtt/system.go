@@ -135,7 +135,7 @@ func (s *client) afterCounting(f func(current []*retainedMessage)) {
 	s.Post(func() { f(current) })
 }
 
-// wakeBacklog continues a pass that waits for loadSystem or mayStore.
+// wakeBacklog continues a pass that waits for loadSystem.
 func (s *client) wakeBacklog() {
 	s.Lock()
 	defer s.Unlock()

@@ -58,11 +58,9 @@ func (r *round) removeMessages() {
 
 	var preview api.Preview
 	r.await("the trash has noticed the free space", func() error {
-		text := a.mustRun(append(command, "--dry-run", "--json")...).Stdout
-		preview = api.Preview{}
-		must.Succeed(r, json.Unmarshal([]byte(text), &preview))
+		preview = a.preview(command...)
 		if t == r.quiet && (preview.Undo == nil || len(preview.Undo.Limits) > 0) {
-			return errors.New(text)
+			return fmt.Errorf("the preview's undo is %+v", preview.Undo)
 		}
 		return nil
 	})
@@ -81,6 +79,12 @@ func (r *round) removeMessages() {
 	}
 	a.undo = undoCommand(result)
 	r.archives = append(r.archives, a)
+}
+
+func (t *tenant) preview(command ...string) (p api.Preview) {
+	text := t.mustRun(append(command, "--dry-run", "--json")...).Stdout
+	must.Succeed(t, json.Unmarshal([]byte(text), &p))
+	return p
 }
 
 // undoCommand returns the arguments of the undo command that a removal has printed, if any.
@@ -199,6 +203,12 @@ func (r *round) deleteVHost() {
 	r.releaseDisks() // an alarm would block the filling
 	a := &archive{tenant: r.newTenant("temporary", quota.MaxBytes, 64<<20), queue: r.newName("archive")}
 	a.removed = a.fill(r.trashSize * pick(r.campaign, 1, 4) / 10)
+	r.await("the trash has noticed the free space", func() error {
+		if undo := a.preview("delete-vhost", a.name).Undo; undo == nil || !undo.Possible {
+			return fmt.Errorf("the preview's undo is %+v", undo)
+		}
+		return nil
+	})
 	a.undo = undoCommand(a.mustRun("delete-vhost", a.name))
 	r.injectFault()
 	r.healthy()

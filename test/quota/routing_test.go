@@ -252,14 +252,20 @@ func TestWillsWaitBeyondHalfOfTheReserve(t *testing.T) {
 }
 
 func TestCopiesOfRetainedMessagesWaitBeyondHalfOfTheReserve(t *testing.T) {
-	const sessions, topics, size = 5, 20, 60_000
+	const sessions, topics, size, jobs = 5, 20, 60_000, 10
 	r := start(t, 1)
 	r.setLimit(quota.MaxBytes, limit)
 	source := r.mqttWorker("source", func() {})
 	for i := range topics {
 		must.Get(source.Publish(t.Context(), &paho.Publish{Topic: fmt.Sprint("large/", i), QoS: 1, Retain: true, Payload: make([]byte, size)}))(t)
 	}
-	must.Get(source.Publish(t.Context(), &paho.Publish{Topic: "small", QoS: 1, Retain: true, Payload: []byte("settings")}))(t)
+	offline := r.mqttWorker("offline", func() {})
+	must.Get(offline.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: "$share/workers/jobs", QoS: 1}}}))(t)
+	must.Succeed(t, offline.Disconnect(&paho.Disconnect{}))
+	must.Eventually(t, "the end of the consumer", func() bool { return r.consumers() == 0 })
+	for range jobs {
+		must.Get(source.Publish(t.Context(), &paho.Publish{Topic: "jobs", QoS: 1, Payload: []byte("job")}))(t)
+	}
 	var received atomic.Int64
 	subscribe := func(id, filter string) {
 		c := paho.NewClient(paho.ClientConfig{
@@ -278,13 +284,15 @@ func TestCopiesOfRetainedMessagesWaitBeyondHalfOfTheReserve(t *testing.T) {
 	}
 	must.Eventually(t, "the use of half of the reserve", func() bool { return r.usage().Stored > limit+quota.Reserve(limit)/2 })
 
-	started := make(chan bool, 1)
-	worker := r.mqttWorker("worker", func() { started <- true })
-	must.Get(worker.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: "small", QoS: 1}}}))(t)
-	must.Receive(t, started)
+	// A worker's jobs overtake the retained messages that it waits for.
+	var handled atomic.Int64
+	worker := r.mqttWorker("worker", func() { handled.Add(1) })
+	must.Get(worker.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: "large/#", QoS: 1}}}))(t)
+	must.Get(worker.Subscribe(t.Context(), &paho.Subscribe{Subscriptions: []paho.SubscribeOptions{{Topic: "$share/workers/jobs", QoS: 1}}}))(t)
+	must.Eventually(t, "the jobs", func() bool { return handled.Load() >= jobs })
 	r.expectWithinReserve()
 	r.setLimit(quota.MaxBytes, -1)
-	must.Eventually(t, "all copies", func() bool { return received.Load() == sessions*topics })
+	must.Eventually(t, "each copy once", func() bool { return received.Load() == sessions*topics && handled.Load() == jobs+topics })
 }
 
 func TestWaitingWillsHaveAShareForEachVHost(t *testing.T) {

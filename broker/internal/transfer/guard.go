@@ -125,7 +125,7 @@ func (g *Guard) admitNow(q Queue, state *queue.Queue, m *message.Message, mayOve
 	if !forecast.Bounded(q, s) {
 		return nil
 	}
-	r := roomIn(state, &s.Config, size, m.Delay > 0)
+	r := roomIn(state, &s.Config, size, m.Delay > 0 && g.from.Stage.Scheduled())
 	r.mayOverflow = mayOverflow
 	if s.Config.Overflow != queue.DropHead {
 		r.fits = !state.Rejects(size)

@@ -91,8 +91,8 @@ func (x *Transfer) checkDestinations(m *browse.Browsed, to []Queue) *base.Error 
 		return e
 	}
 	if e := x.Source.CheckQuota(m, to); e != nil {
-		for _, q := range to {
-			g.stopped[q] = e
+		if len(to) == 1 { // of several destinations, each may have room for a message of its own
+			g.stopped[to[0]] = e
 		}
 		return e
 	}

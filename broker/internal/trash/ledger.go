@@ -130,7 +130,7 @@ type Ledger struct {
 	mu      sync.Mutex
 	rows    map[Key]*row
 	changed map[Key]struct{} // since TakeChanges
-	urgent  bool             // a changed row is not Expected
+	urgent  bool             // a changed row is not Expected, or has its first loss
 	lastID  uint64
 	takenID uint64 // lastID at TakeChanges
 	pruneAt int    // the number of rows from which Crowded is true, if that exceeds MaxRows
@@ -140,8 +140,9 @@ type Ledger struct {
 
 type row struct {
 	Row
-	open   int  // removals in progress
-	logged bool // see TakeChanges
+	open    int  // removals in progress
+	logged  bool // see TakeChanges
+	counted bool // a stored version has lost messages
 }
 
 func (r *row) stored() Row {
@@ -200,6 +201,7 @@ func (l *Ledger) Add(blank *Row, loss Loss) {
 		return
 	}
 	r := l.touch(blank)
+	l.urgent = l.urgent || !r.counted
 	r.Lost[loss.Why] += loss.Messages
 	if loss.Definition {
 		r.Definition = loss.Why
@@ -220,6 +222,14 @@ func (l *Ledger) Begin(blank *Row) (added bool) {
 		l.touch(blank).Begun = true
 	}
 	return added
+}
+
+// ShowsLoss reports whether the stored row of an entry already has lost messages.
+func (l *Ledger) ShowsLoss(blank *Row) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	r := l.rows[blank.key()]
+	return r != nil && r.counted
 }
 
 // Open precedes a removal from the entry. It returns false if another removal has opened the row.
@@ -322,6 +332,7 @@ func (l *Ledger) TakeChanges() (changes *Notes, early []Row) {
 	for key := range l.changed {
 		r := l.rows[key]
 		changes.Rows = append(changes.Rows, r.stored())
+		r.counted = r.Messages() > 0
 		if r.open == 0 && r.Early() && !r.logged {
 			r.logged = true
 			early = append(early, r.Row)
@@ -353,7 +364,7 @@ func (l *Ledger) Load(n *Notes) {
 	l.takenID = l.lastID
 	for _, r := range n.Rows {
 		if r.Reason < reasons && r.Definition < Causes && r.Weight <= Wanted {
-			l.rows[r.key()] = &row{Row: r, logged: r.Early()}
+			l.rows[r.key()] = &row{Row: r, logged: r.Early(), counted: r.Messages() > 0}
 		}
 	}
 }

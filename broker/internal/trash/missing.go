@@ -18,6 +18,9 @@ type Missing struct {
 	Withheld int
 	// Unacked counts the messages of deleted queues that consumers still hold. They enter the trash later.
 	Unacked int
+	// Left counts the messages of deleted queues that are still in the trash. Consumers can have returned
+	// them during the restore.
+	Left int
 
 	causes [Causes]bool
 }
@@ -44,7 +47,7 @@ func (m *Missing) Add(r *Row) {
 }
 
 // Any reports whether the restore is incomplete.
-func (m *Missing) Any() bool { return m.hasLoss() || m.Unknown || m.Withheld+m.Unacked > 0 }
+func (m *Missing) Any() bool { return m.hasLoss() || m.Unknown || m.Withheld+m.Unacked+m.Left > 0 }
 
 func (m *Missing) hasLoss() bool { return m.Messages+m.Objects > 0 || m.AtLeast }
 
@@ -105,6 +108,9 @@ func (m *Missing) String() string {
 	}
 	if m.Unacked > 0 {
 		parts = append(parts, fmt.Sprintf("consumers still hold %s of the selection. Close them, and repeat the restore", inventory.Messages(m.Unacked)))
+	}
+	if m.Left > 0 {
+		parts = append(parts, fmt.Sprintf("the trash still has %s of the selection. Repeat the restore", inventory.Messages(m.Left)))
 	}
 	if m.Unknown {
 		parts = append(parts, "the trash has no such entry for this source and ID. Its time may have passed; see firemq ctl trash list")
