@@ -65,7 +65,8 @@ func (tr *Trash) awaitSpace(bytes int64) *Error {
 }
 
 // pin protects the entries with these IDs while a restore works on them. They do not expire, and
-// another bound evicts them last. A restore that has ended passes false.
+// another bound evicts them last. Low disk space does so only when it blocks publishers.
+// A restore that has ended passes false.
 func (tr *Trash) pin(ids []uint64, pinned bool) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -82,6 +83,9 @@ func (tr *Trash) pin(ids []uint64, pinned bool) {
 }
 
 func (tr *Trash) applyPins(candidates []trash.Candidate) {
+	// In a cluster, the new files for a restore's last batch can take more than graceHeadroom leaves.
+	_, margin := tr.space()
+	publishersHaveSpace := margin > 0 && !tr.b.disk.Blocks()
 	now := tr.b.opt.Now()
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -90,6 +94,7 @@ func (tr *Trash) applyPins(candidates []trash.Candidate) {
 		c := &candidates[i]
 		if until, pinned := tr.pins[c.ID]; pinned {
 			c.Pinned = true
+			c.IgnoresRoom = publishersHaveSpace
 			c.Expires = max(c.Expires, until)
 		}
 	}

@@ -45,6 +45,25 @@ func TestRestoreEvictsNothingOfItsSelection(t *testing.T) {
 	})
 }
 
+func TestUnfinishedRestoreKeepsItsSelectionUntilTheDiskAlarm(t *testing.T) {
+	n := newTestNode(t)
+	n.capacity.Store(1 << 30)
+	n.useTrash(TrashOptions{})
+	for _, name := range []string{"q", "other"} {
+		n.classic(name)
+		n.put(name, repeated("a", 10))
+		n.purgeAll(name)
+	}
+	n.restoreBatch(4)
+	n.commit()
+	n.capacity.Store(n.disk.Used() + graceHeadroom/2)
+	n.b.trash.enforce()
+	n.expectEntries("q purged 6")
+	n.capacity.Store(n.disk.Used())
+	n.b.trash.enforce()
+	n.expectEntries("")
+}
+
 func TestRecordOfARestoreEvictsNothing(t *testing.T) {
 	n := newTestNode(t)
 	n.capacity.Store(1 << 30)
@@ -71,7 +90,7 @@ func TestRestoreStopsBeforeTheTrashMustGiveWay(t *testing.T) {
 	n.b.trash.enforce()
 	n.expectRows("purged queue q 90")
 
-	n.room.Store(-graceHeadroom) // the alarm is near, so even these go
+	n.room.Store(-trashHeadroom) // at the alarm, even these go
 	n.b.trash.enforce()
 	n.room.Store(1 << 40)
 	n.expectUndo("q", 1, 0, "lost 90 messages")

@@ -70,8 +70,10 @@ type Limits struct {
 }
 
 // Exceeded reports whether something must be evicted.
-func (l Limits) Exceeded(u Usage) bool {
-	return u.Entries > l.Entries || u.Memory > l.Memory || u.Bytes > min(l.Bytes, l.Room)
+func (l Limits) Exceeded(u Usage) bool { return l.exceedsConfigured(u) || u.Bytes > l.Room }
+
+func (l Limits) exceedsConfigured(u Usage) bool {
+	return u.Entries > l.Entries || u.Memory > l.Memory || u.Bytes > l.Bytes
 }
 
 // Candidate is an entry or a deleted object, as an eviction sees it.
@@ -84,6 +86,7 @@ type Candidate struct {
 	VHost        string
 	VHostDeleted bool
 	Pinned       bool // a restore is working on it
+	IgnoresRoom  bool // Limits.Room alone does not evict it
 	Indivisible  bool // Evict always removes all of it
 
 	// Evict removes at least that many of Usage.Bytes, oldest first. Everything stands for the whole
@@ -121,6 +124,14 @@ func (a *Account) Enforce(candidates []Candidate, l Limits, now int64) (next int
 		return false
 	})
 	used := a.Usage()
+	if !l.exceedsConfigured(used) {
+		candidates = slices.DeleteFunc(candidates, func(c Candidate) bool {
+			if c.IgnoresRoom {
+				used = used.minus(c.Usage)
+			}
+			return c.IgnoresRoom
+		})
+	}
 	if !l.Exceeded(used) {
 		return next
 	}
