@@ -5,6 +5,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -43,6 +44,7 @@ func (d *Disk) UseFaultyDevice(t testing.TB) *FaultyDevice {
 			root.AddChild(name, root.NewPersistentInode(ctx, file, fs.StableAttr{}), false)
 		},
 	}))(t)
+	closeFUSEOnExec(t)
 	d.source = filepath.Join(dir, name)
 	d.Remount(t)
 
@@ -58,6 +60,18 @@ func (d *Disk) UseFaultyDevice(t testing.TB) *FaultyDevice {
 		Shell(t, "mount -o loop $2 $1", d.Dir, d.image)
 	}
 	return &FaultyDevice{Remove: func() { removal.Do(remove) }, file: file}
+}
+
+// closeFUSEOnExec keeps the server's descriptor from the brokers. If the test is killed, a broker would
+// otherwise keep the device alive and wait for it forever, and so would every later loop mount.
+func closeFUSEOnExec(t testing.TB) {
+	const descriptors = "/proc/self/fd"
+	for _, entry := range must.Get(os.ReadDir(descriptors))(t) {
+		// A descriptor can be closed meanwhile.
+		if target, _ := os.Readlink(filepath.Join(descriptors, entry.Name())); target == "/dev/fuse" {
+			syscall.CloseOnExec(must.Get(strconv.Atoi(entry.Name()))(t))
+		}
+	}
 }
 
 // FailWrite fails the next write that contains marker with EIO.
