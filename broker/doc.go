@@ -56,7 +56,8 @@
 //
 // Memory, disk and limits:
 //
-//	flow page load diskcredit diskwait quotas connlimits closedconns ownrouting queueusage vhostmemory
+//	flow page load diskcredit diskwait quotas connlimits closedconns ownrouting queueusage
+//	queueoverhead vhostmemory
 //
 // Topology and recovery:
 //

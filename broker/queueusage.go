@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -175,49 +174,3 @@ func (q *Queue) usage() usage.Object {
 	return o
 }
 
-// overheadSamples is how many ready messages, and how many delayed ones, measureOverhead reads.
-const overheadSamples = 9
-
-// measureOverhead reads a few recovered messages, whose overhead no checkpoint has. Without it, each
-// restart would let messages with large headers fill a limit again. It waits for the disk.
-func (q *Queue) measureOverhead() {
-	var entries []queue.Entry
-	q.mu.Lock()
-	if q.unmeasured && !q.deleted {
-		for _, delayed := range []bool{false, true} {
-			var some []queue.Entry
-			q.sm.Browse(new(queue.Before(delayed)), overheadSamples, &some)
-			entries = append(entries, some...)
-		}
-	}
-	q.unmeasured = false
-	q.mu.Unlock()
-
-	var samples []int64
-	for _, e := range entries {
-		if e.Pos == 0 {
-			continue
-		}
-		m, err := q.b.store.Load(e.Pos)
-		if err != nil { // it has been consumed, or a consumer's read reports the error
-			continue
-		}
-		samples = append(samples, overheadOf(m, e.Size))
-		m.Release()
-	}
-	if len(samples) == 0 {
-		return
-	}
-	slices.Sort(samples)
-	journal, _ := q.b.store.Stats()
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.typicalOverhead != 0 { // the recovered messages have left
-		return
-	}
-	// The journal's size bounds the error if the first messages are not typical.
-	q.overhead.Assume(min(samples[len(samples)/2], journal.LiveSize/int64(max(q.persistent, 1))))
-	if meter := q.Meter(); meter != nil {
-		meter.SetAdmitted(q.stored().Total())
-	}
-}

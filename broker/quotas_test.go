@@ -118,6 +118,32 @@ func TestHeadersCountAcrossARestart(t *testing.T) {
 	})
 }
 
+func TestFirstMessagesDoNotDecideTheSizeAfterARestart(t *testing.T) {
+	for _, largeFirst := range []bool{true, false} {
+		n := newTestNode(t)
+		n.ok(n.b.SetVHostLimit("/", quota.MaxBytes, 1<<30))
+		n.quorum("q")
+		n.quorum("other") // so that the journal's size does not correct the estimate
+		n.put("other", strings.Repeat("x", 8<<20))
+		large := table.Properties{Has: table.HasHeaders, Headers: table.Table{word("trace", strings.Repeat("x", 10_000))}}
+		for i := range 400 {
+			p := new(table.Properties)
+			if (i < 100) == largeFirst {
+				p = &large
+			}
+			n.ok(n.ch.Publish(n.NewPublish(p, "", "q", nil)))
+		}
+		n.commit()
+		stored := func() int64 {
+			q, _ := n.b.Queue("/", "q")
+			return q.Counts().StoredBytes
+		}
+		before := stored()
+		n.restart()
+		must.Eventually(t, "a size near the true one", func() bool { return stored() > before*3/4 && stored() < before*5/4 })
+	}
+}
+
 func TestTransferStopsOnlyAtALimitThatItAddsTo(t *testing.T) {
 	n := newTestNode(t)
 	for _, name := range []string{"a", "b", "full"} {
