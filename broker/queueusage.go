@@ -173,4 +173,3 @@ func (q *Queue) usage() usage.Object {
 	}
 	return o
 }
-

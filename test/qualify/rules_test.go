@@ -73,7 +73,7 @@ func (r *round) removeByRule() {
 	r.archives = append(r.archives, a)
 }
 
-// countRemovals returns a check that the broker has counted at least so many removals from now on.
+// countRemovals returns a check that the broker has counted a minimum of removals from now on.
 // Other queues add to the counter, so the check subtracts the busiest of them.
 func (r *round) countRemovals(reason string) func(removed int) error {
 	series := fmt.Sprintf("firemq_messages_removed_total{reason=%q}", reason)
