@@ -87,7 +87,7 @@ var removedByPurge = regexp.MustCompile(`purged: (\d+) messages? removed`)
 func (t *tenant) purgeAndUndo(command []string) {
 	queue := command[len(command)-1]
 	i := slices.IndexFunc(t.lanes, func(l *lane) bool { return strings.HasPrefix(queue+"-", l.name+"-") })
-	a := &archive{tenant: t, queue: queue, sink: t.lanes[i].sink}
+	a := &archive{tenant: t, queue: queue, sink: t.lanes[i].sink, forwards: true}
 	a.sink.allowAnyOrder()
 	t.restoredBytes += t.storedBytes() + t.maxBytes
 	result := t.mustRun(command...)

@@ -23,6 +23,8 @@ type archive struct {
 	queue string
 	args  arguments
 	sink  *sink
+	// forwards marks the queue of a lane. It dead-letters what it drops, so its sink still gets that.
+	forwards bool
 
 	removed   int
 	undo      []string // the arguments of the command that the removal has printed; nil if it printed none
@@ -164,9 +166,13 @@ func (a *archive) undoAndRead() {
 
 // restore returns the number of messages that the undo command reports as lost.
 func (a *archive) restore() (lost int) {
+	command := a.undo
 	a.await("the undo succeeds or reports a loss", func() error {
-		result := a.run(a.undo...)
-		a.note("  %v: status %d: %s", a.undo, result.Code, strings.TrimSpace(result.Stdout+result.Stderr))
+		result := a.run(command...)
+		a.note("  %v: status %d: %s", command, result.Code, strings.TrimSpace(result.Stdout+result.Stderr))
+		if a.forwards && strings.Contains(result.Stderr, "add --allow-drops") {
+			command = slices.Concat(a.undo, []string{"--allow-drops"})
+		}
 		lost = max(lost, a.reportedLoss(result))
 		if result.Code == 0 || lost > 0 && a.countInTrash() == 0 {
 			return nil
