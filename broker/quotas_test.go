@@ -144,6 +144,19 @@ func TestFirstMessagesDoNotDecideTheSizeAfterARestart(t *testing.T) {
 	}
 }
 
+func TestRestoreLeavesTheReserveToTheWorkers(t *testing.T) {
+	n := newTestNode(t).useTrash(TrashOptions{})
+	n.classic("q")
+	n.put("q", repeated(strings.Repeat("x", 100_000), 30))
+	n.purgeAll("q")
+	n.put("q", "a")
+	n.ok(n.b.SetVHostLimit("/", quota.MaxBytes, 1))
+	r := n.restoreMessages(TrashFilter{Name: "q"}, Transfer{})
+	if limit := n.b.Usage().Report().VHosts[0].Limits[0]; r.Done != 30 || !limit.Reached || limit.LowReserve {
+		t.Errorf("after the restore of %d messages, the limit is %+v", r.Done, limit)
+	}
+}
+
 func TestTransferStopsOnlyAtALimitThatItAddsTo(t *testing.T) {
 	n := newTestNode(t)
 	for _, name := range []string{"a", "b", "full"} {

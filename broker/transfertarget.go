@@ -161,8 +161,10 @@ func (x *transferTarget) Put(run []transfer.Item, admit transfer.Admission) ([]t
 	rule := &transferAdmission{target: x, admit: admit}
 	dead := len(t.dead)
 	t.admission = rule
+	t.belowLimits = x.restores // a restore can exceed the reserve, which the workers need to drain it
 	x.last = max(x.last, x.c.b.enqueue(t, pubs))
 	t.admission = nil
+	t.belowLimits = false
 
 	var deleted *Error
 	for _, q := range queues {
