@@ -209,6 +209,9 @@ func (c *crowd) fault() {
 		if l.lossy { // a dropped message can return behind the deliveries that followed its drop
 			clear(l.delivered)
 		}
+		if l.retains { // see "Order of dead letters" in docs/queues.md
+			l.unordered = true
+		}
 	}
 	c.disk = survivor
 	c.start()

@@ -31,7 +31,7 @@ type lane struct {
 	retryQueue string // if set, messages without a body multiply through it
 	padding    int    // bytes of a header
 
-	early, grouped, stream, delays, deduplicates bool
+	early, grouped, stream, delays, deduplicates, retains bool
 
 	delivered map[string]int // the highest serial of a first delivery, by priority or group
 }
@@ -115,6 +115,7 @@ func (t *tenant) addRandomLane() {
 	case c.uses("at-least-once") && t.chance(50):
 		l.path = []string{l.addQueue(append(args, number("x-max-length", 3), word("x-overflow", "reject-publish")))}
 		l.addStage("at-least-once")
+		l.retains = true
 	case c.uses("drops"):
 		l.lossy = true
 		args = append(args, t.randomLimits("x-")...)
