@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/firemq/firemq/broker/internal/inventory"
 	"github.com/firemq/firemq/internal/quota"
 )
 
@@ -119,7 +120,7 @@ func (a *actor) checkDelivery(body string) {
 }
 
 // checkProgress ends the faults and the publishers. All queues must then drain without an operator,
-// except a retry queue, which stores more than it frees.
+// except a retry queue, which stores more than it frees, and the dead letters that wait for it.
 func (c *crowd) checkProgress() {
 	c.log("the faults end")
 	c.capacity.Store(ampleDisk)
@@ -131,7 +132,11 @@ func (c *crowd) checkProgress() {
 		for _, t := range c.tenants {
 			for _, name := range t.queues {
 				l := t.laneOf[name]
-				if !l.stream && name != l.retryQueue && t.find(name).Contents().Messages.Total() > 0 {
+				messages := t.find(name).Contents().Messages
+				if l.retryQueue != "" {
+					messages[inventory.DeadLetters] = 0
+				}
+				if !l.stream && name != l.retryQueue && messages.Total() > 0 {
 					waiting = append(waiting, name+" in "+t.name)
 				}
 			}

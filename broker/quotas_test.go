@@ -189,7 +189,7 @@ func TestTransferStopsAtALimitWithinOneBatch(t *testing.T) {
 				n.nackHead("work", false)
 			}
 			for i := range 10 {
-				n.classic(fmt.Sprint("q", i))
+				n.classic(fmt.Sprint("q", i), number("x-max-length", 1000)) // so that the guard examines it
 				n.ok(n.BindQueue(fmt.Sprint("q", i), "amq.fanout", "", nil))
 			}
 			n.ok(n.b.SetVHostLimit("/", quota.MaxBytes, limit))

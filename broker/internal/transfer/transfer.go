@@ -24,10 +24,15 @@ type Transfer struct {
 	To      []Queue // the one destination of a copy or a move
 
 	futures []*forecast.Queue // reused by futuresOf
+	// overQuota stops the selection for a destination. Unlike Guard.stopped, it lets the messages pass
+	// that are already in the batch.
+	overQuota map[Queue]*base.Error
 }
 
 // Stopped implements browse.Executor. A replay continues, because its messages have many destinations.
-func (x *Transfer) Stopped() bool { return x.Request.Deed != browse.Replay && len(x.Guard.stopped) > 0 }
+func (x *Transfer) Stopped() bool {
+	return x.Request.Deed != browse.Replay && len(x.Guard.stopped)+len(x.overQuota) > 0
+}
 
 // BatchBytes implements browse.Executor.
 func (x *Transfer) BatchBytes() int64 { return x.Target.BatchBytes() }
@@ -90,10 +95,7 @@ func (x *Transfer) checkDestinations(m *browse.Browsed, to []Queue) *base.Error 
 	if e := g.stoppedAmong(to); e != nil {
 		return e
 	}
-	if e := x.Source.CheckQuota(m, to); e != nil {
-		if len(to) == 1 { // of several destinations, each may have room for a message of its own
-			g.stopped[to[0]] = e
-		}
+	if e := x.checkQuota(m, to); e != nil {
 		return e
 	}
 	for _, q := range to {
@@ -105,6 +107,22 @@ func (x *Transfer) checkDestinations(m *browse.Browsed, to []Queue) *base.Error 
 		}
 	}
 	return nil
+}
+
+func (x *Transfer) checkQuota(m *browse.Browsed, to []Queue) *base.Error {
+	for _, q := range to {
+		if e := x.overQuota[q]; e != nil {
+			return e
+		}
+	}
+	e := x.Source.CheckQuota(m, to)
+	if e != nil && len(to) == 1 { // of several destinations, each may have room for a message of its own
+		if x.overQuota == nil {
+			x.overQuota = map[Queue]*base.Error{}
+		}
+		x.overQuota[to[0]] = e
+	}
+	return e
 }
 
 func (x *Transfer) newForecast() *forecast.Forecast {
