@@ -31,6 +31,7 @@ func (t *tenant) reviewed(action func(*Review) *Error, after func()) (undo *Tras
 	publishes := slices.ContainsFunc(c.actors(), func(a *actor) bool {
 		return a.lane.tenant == t && a.lane.lossy && a.actorSession != nil && a.AwaitsDisk()
 	})
+	expired := len(t.bodies(t.expired)) // they leave when they reach the head, which an action can cause
 	r.Attach(t.Conn)
 	t.ok(action(r))
 	t.review = nil
@@ -39,7 +40,7 @@ func (t *tenant) reviewed(action func(*Review) *Error, after func()) (undo *Tras
 	c.settle()
 	removed = c.reconcileAll(t)
 	t.log("    the preview had %d lost and %d at risk, and %d are removed", preview.Lost, preview.AtRisk, removed)
-	t.require(publishes || removed <= preview.Lost+preview.AtRisk, "report: the preview is below the loss")
+	t.require(publishes || removed <= preview.Lost+preview.AtRisk+expired, "report: the preview is below the loss")
 	return c.b.trash.Undo(r), removed
 }
 
