@@ -104,6 +104,8 @@ func (a *actor) checkDelivery(body string) {
 	synced := l.crowd.syncedUpTo < 0 || m.serial <= l.crowd.syncedUpTo
 	l.require(synced || l.early, "%s is delivered before its fsync", body)
 	if a.queue != l.last() {
+		m.unordered = m.unordered || m.stage == a.queue // a redelivery has no order, so neither has its reject
+		m.stage = a.queue
 		return
 	}
 	if !m.unordered && !l.unordered && !a.disturbs { // the order among two consumers is unknown

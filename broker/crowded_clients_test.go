@@ -42,6 +42,7 @@ type sentMessage struct {
 	lane      *lane // that had it last
 	serial    int
 	class     string // its priority or group, within which the order holds
+	stage     string // the queue before its lane's last one that has delivered it most recently
 	unordered bool   // it was delivered before, or an operator has moved it
 	removed   bool   // the last audit has not found it in a queue
 }

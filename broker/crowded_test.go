@@ -161,7 +161,7 @@ func (c *crowd) takeTurns() {
 // pass adds a fraction of a millisecond, because timers that coincide fire in a random order.
 func (c *crowd) pass(ms int) {
 	c.log("wait %d ms", ms)
-	time.Sleep(time.Duration(ms)*time.Millisecond + time.Duration(1+c.rand.IntN(1000)))
+	time.Sleep(time.Duration(ms)*time.Millisecond + time.Duration(1+c.rand.IntN(1000))) // on synctest's clock
 	c.settle()
 }
 
