@@ -148,7 +148,13 @@ func (a *Account) Enforce(candidates []Candidate, l Limits, now int64) (next int
 	// Only indivisible objects can remain in the way. The vhost that is furthest above its share yields.
 	slices.SortStableFunc(candidates, func(a, b Candidate) int { return cmp.Compare(spare[b.owner()].Bytes, spare[a.owner()].Bytes) })
 	for i := range candidates {
-		over = over.minus(candidates[i].evict(over, why, Everything))
+		// The excess can also be of a deletion in progress, which only the next pass will see.
+		c := &candidates[i]
+		s := spare[c.owner()]
+		if over.Bytes > 0 && s.Bytes > 0 || over.Entries > 0 && s.Entries > 0 || over.Memory > 0 && s.Memory > 0 {
+			freed := c.evict(over, why, Everything)
+			over, spare[c.owner()] = over.minus(freed), s.minus(freed)
+		}
 	}
 	return next
 }
