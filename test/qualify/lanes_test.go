@@ -94,6 +94,7 @@ func (t *tenant) startRandomLane() {
 		t.load.publishers.run("stuck consumer of "+l.name, t.nodes, holdDeliveries(l.entry))
 	}
 	l.addStages(stages)
+	l.sink.forwarded = l.entry != l.name
 	// A queue accepts every dead letter, so only the first can drop duplicates.
 	l.source.deduplicated = args["x-message-deduplication"] == true && l.entry == l.name && !l.source.transactional
 	t.consumers.run(l.name, t.nodes, consumer)

@@ -89,6 +89,7 @@ type sink struct {
 	name       string
 	contract   contract
 	perKey     bool // the contract's order holds only among the messages of one key
+	forwarded  bool // its messages are dead letters during faults, so a crash can duplicate them
 	downstream bool // its queue is outside the cluster, so a restore does not affect it
 	// splitAt is set for the reader of a recovered node. Its log can end with entries that were not
 	// committed, and that the cluster has replaced.
@@ -343,7 +344,7 @@ func (s *sink) receive(m message, redelivered bool) {
 	switch {
 	case s.contract == anyOrder || s.contract == latestValue:
 	case s.contract == flagged && redelivered:
-	case duplicate && s.contract == firstInOrder:
+	case duplicate && (s.contract == firstInOrder || s.forwarded):
 	case duplicate:
 		s.ledger.violateLocked("duplicate: %s received %v again, not as a redelivery", s.name, m)
 	case m.number < *highest:
