@@ -160,8 +160,17 @@ func (tr *Trash) saveLedger() {
 			break
 		}
 	}
+	tr.ledger().Stored()
 	t.Unlock()
 	tr.logEvictions(early)
+}
+
+// saveFirstLosses precedes the records of messages that the trash has refused or trimmed. That happens
+// under a queue's lock, where bracket cannot. No lock of a queue or of the topology is held.
+func (tr *Trash) saveFirstLosses() {
+	if tr.ledger().HidesLoss() && !tr.b.topo.recovering() {
+		tr.saveLedger()
+	}
 }
 
 // logEvictions writes one line, because a lack of disk space can evict any number of entries at once.

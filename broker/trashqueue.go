@@ -125,6 +125,7 @@ func (q *Queue) keep(t *turn, e *queue.Entry, l *trash.Label) bool {
 	tr := q.b.trash
 	if !tr.hasRoom() {
 		tr.account.Refuse(q.rowOf(l, t.now), t.now)
+		t.trashLost = true
 		return false
 	}
 	it := trash.Item{Seq: e.Seq, Pos: e.Position(), Size: e.Size, At: uint32(t.now / 1000)}
@@ -135,7 +136,10 @@ func (q *Queue) keep(t *turn, e *queue.Entry, l *trash.Label) bool {
 	}
 	t.changes.Trash(q.id, entry, it)
 	if l.Rank == trash.Routine {
-		q.trash.bin.Trim(l.Reason, tr.opt.QueueBytes, func(it trash.Item) { q.settleTrashed(t, it) })
+		q.trash.bin.Trim(l.Reason, tr.opt.QueueBytes, func(it trash.Item) {
+			q.settleTrashed(t, it)
+			t.trashLost = true
+		})
 		q.closeEmptyBin()
 	}
 	return true

@@ -5,6 +5,7 @@ import (
 	"math"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/firemq/firemq/broker/internal/deleted"
 	"github.com/firemq/firemq/broker/internal/trash"
@@ -233,4 +234,30 @@ func TestUndoOfAVHostCountsAnOversizedStream(t *testing.T) {
 		n.same("missing in the preview", preview.missing.Messages, 300)
 		n.same("missing", n.undeleteVHost(0).missing.Messages, 300)
 	})
+}
+
+// The goroutine of the trash stores the ledger too, but a commit can precede it.
+func TestFirstLossOfDropsIsRecordedBeforeTheirRemoval(t *testing.T) {
+	for name, o := range map[string]TrashOptions{
+		"trimmed": {QueueBytes: 4 << 10},
+		"refused": {Limits: func() (bytes, memory, margin int64) { return 1 << 30, 1 << 30, 0 }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := newTestNode(t).useTrash(o)
+				n.classic("q", number("x-max-length", 0))
+				n.classic("out")
+				synctest.Wait()
+				n.b.trash.resting.Store(false) // no drop wakes the goroutine
+				n.put("q", repeated("a", 50))
+				synctest.Wait()
+				n.powerCut()
+				f := TrashFilter{Name: "q", Reason: trash.MaxLength, Since: n.clock.Load()}
+				r := n.restoreMessages(f, Transfer{To: "out"})
+				if r.missing == nil {
+					t.Errorf("the restore of %d of 50 messages is reported as complete", r.Done)
+				}
+			})
+		})
+	}
 }

@@ -135,6 +135,9 @@ type Ledger struct {
 	takenID uint64 // lastID at TakeChanges
 	pruneAt int    // the number of rows from which Crowded is true, if that exceeds MaxRows
 
+	// Calls of Add for rows whose stored version has no loss: all, those at TakeChanges, and at Stored.
+	firstLosses, firstTaken, firstStored uint64
+
 	refusals map[refusal]uint64 // the ID of the latest row; see Account.Refuse
 }
 
@@ -201,7 +204,10 @@ func (l *Ledger) Add(blank *Row, loss Loss) {
 		return
 	}
 	r := l.touch(blank)
-	l.urgent = l.urgent || !r.counted
+	if !r.counted {
+		l.urgent = true
+		l.firstLosses++
+	}
 	r.Lost[loss.Why] += loss.Messages
 	if loss.Definition {
 		r.Definition = loss.Why
@@ -320,11 +326,26 @@ func (l *Ledger) Urgent() bool {
 	return l.urgent
 }
 
+// HidesLoss reports whether an entry has lost messages, but would look complete after a crash.
+func (l *Ledger) HidesLoss() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.firstStored != l.firstLosses
+}
+
+// Stored notes that the result of the last TakeChanges is appended to the journal.
+func (l *Ledger) Stored() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.firstStored = l.firstTaken
+}
+
 // TakeChanges returns nil if nothing has changed since the last call. early has the rows whose first
 // Early loss is now counted.
 func (l *Ledger) TakeChanges() (changes *Notes, early []Row) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.firstTaken = l.firstLosses
 	if len(l.changed) == 0 && l.takenID == l.lastID {
 		return nil, nil
 	}
