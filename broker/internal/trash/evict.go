@@ -138,7 +138,7 @@ func (a *Account) Enforce(candidates []Candidate, l Limits, now int64) (next int
 	sortForEviction(candidates, l)
 	bytes, why := l.excessBytes(used.Bytes)
 	over := Usage{Entries: excess(used.Entries, l.Entries), Bytes: bytes, Memory: excess(used.Memory, l.Memory)}
-	spare := spareByVHost(candidates, l)
+	spare := spareByVHost(candidates, used, l)
 	for i := range candidates {
 		c := &candidates[i]
 		s := spare[c.owner()]
@@ -161,12 +161,20 @@ func (a *Account) Enforce(candidates []Candidate, l Limits, now int64) (next int
 
 // spareByVHost returns what each vhost has beyond its protected share. The shares divide half of the
 // trash evenly, so that one vhost's removals cannot evict all of another's.
-func spareByVHost(candidates []Candidate, l Limits) map[string]Usage {
+func spareByVHost(candidates []Candidate, used Usage, l Limits) map[string]Usage {
 	spare := map[string]Usage{}
+	unlisted := used
 	for _, c := range candidates {
 		spare[c.owner()] = spare[c.owner()].minus(c.Negated())
+		unlisted = unlisted.minus(c.Usage)
 	}
-	if parts := 2 * int64(len(spare)); len(spare) > 1 {
+	owners := int64(len(spare))
+	// A large removal in progress can be the first of its vhost. A smaller one cannot reach a share.
+	half := Limits{Entries: l.Entries / 2, Bytes: l.Bytes / 2, Memory: l.Memory / 2, Room: l.Room / 2}
+	if owners == 1 && half.Exceeded(unlisted) {
+		owners++
+	}
+	if parts := 2 * owners; owners > 1 {
 		share := Usage{Entries: l.Entries / parts, Bytes: min(l.Bytes, l.Room) / parts, Memory: l.Memory / parts}
 		for vhost, used := range spare {
 			spare[vhost] = used.minus(share)

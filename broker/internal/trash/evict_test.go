@@ -77,18 +77,20 @@ func TestOneVHostCannotEvictAllOfAnother(t *testing.T) {
 }
 
 func TestDeletionInProgressEvictsNoShare(t *testing.T) {
-	var a Account
-	var evicted []string
-	var candidates []Candidate
-	for vhost, bytes := range map[string]int64{"quiet": 10, "busy": 40} {
-		c := Candidate{Usage: Usage{Entries: 1, Bytes: bytes}, VHost: vhost, Expires: 1}
-		c.Evict = func(int64, Cause) { evicted = append(evicted, vhost) }
-		a.Add(c.Usage)
-		candidates = append(candidates, c)
-	}
-	a.Add(Usage{Bytes: 500}) // after the candidates were listed
-	a.Enforce(candidates, Limits{Everything, 100, Everything, Everything}, 0)
-	if len(evicted) != 1 || evicted[0] != "busy" {
-		t.Errorf("the pass has evicted from %v", evicted)
+	for want, listed := range map[string]map[string]int64{"busy": {"quiet": 10, "busy": 40}, "": {"quiet": 10}} {
+		var a Account
+		var evicted string
+		var candidates []Candidate
+		for vhost, bytes := range listed {
+			c := Candidate{Usage: Usage{Entries: 1, Bytes: bytes}, VHost: vhost, Expires: 1}
+			c.Evict = func(int64, Cause) { evicted += vhost }
+			a.Add(c.Usage)
+			candidates = append(candidates, c)
+		}
+		a.Add(Usage{Bytes: 500}) // after the candidates were listed
+		a.Enforce(candidates, Limits{Everything, 100, Everything, Everything}, 0)
+		if evicted != want {
+			t.Errorf("among %v, the pass has evicted from %q", listed, evicted)
+		}
 	}
 }
