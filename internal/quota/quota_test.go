@@ -206,3 +206,16 @@ func TestCheckNamesTheCause(t *testing.T) {
 		}
 	}
 }
+
+func TestSmallCopiesContinueAfterARestartOfAnOverfullVHost(t *testing.T) {
+	v := newVHost(t, map[string]int{MaxBytes: 2 << 20}, map[string]int64{"q": 5 << 20})
+	v.Resume()
+	s := v.current().spaces[""]
+	if !s.AllowsCopy(8<<10) || s.AllowsCopy(8<<10+1) {
+		t.Error("only a copy of up to 8 KiB may use the third quarter of the reserve")
+	}
+	v.grow("q", Reserve(2<<20)/4)
+	if s.AllowsCopy(1) {
+		t.Error("a copy may use the last quarter of the reserve")
+	}
+}

@@ -20,7 +20,7 @@ const (
 const (
 	anyoneQuarters = 1 // publishers to short queues, and see Client.mayFinishInFlight
 	growthQuarters = 2 // consumers that do not acknowledge, and the broker's own routing
-	sharedQuarters = 3 // loans
+	sharedQuarters = 3 // loans, and small retained MQTT messages
 	allQuarters    = 4 // consumers that acknowledge
 )
 
@@ -85,6 +85,12 @@ func (s *Space) isShort(m *Meter) bool {
 
 // AllowsGrowth reports whether the broker's own routing may add to the space. s may be nil.
 func (s *Space) AllowsGrowth() bool { return !s.Full() || s.hasReserve(growthQuarters) }
+
+// AllowsCopy is AllowsGrowth for a message that a subscriber requests. A small one gets more of the
+// reserve, because a restart can use up the part for growth, and a worker may need it to start.
+func (s *Space) AllowsCopy(bytes int) bool {
+	return s.AllowsGrowth() || int64(bytes) <= s.startBytes() && s.hasReserve(sharedQuarters)
+}
 
 // add requires owner.mu, like setLimit and setFull.
 func (s *Space) add(change, drawn int64) {

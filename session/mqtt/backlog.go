@@ -182,7 +182,7 @@ func (s *client) sendRetained(request *retainedRequest, room bool) (int, error) 
 	if p.QoS = min(p.QoS, sub.options.QoS()); p.QoS > 0 && !room {
 		return blocked, nil
 	}
-	if p.QoS > 0 && !s.mayStoreCopy() {
+	if p.QoS > 0 && !s.mayStoreCopy(len(p.Topic)+len(p.Properties)+len(p.Payload)) {
 		s.postponeRetained(request)
 		return 0, nil
 	}

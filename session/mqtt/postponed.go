@@ -29,8 +29,8 @@ func (p *postponedRetained) takePass(request *retainedRequest) *retainedPass {
 	return pass
 }
 
-func (s *client) mayStoreCopy() bool {
-	return !s.session.persistent || s.Conn.Limits().FullVHost().AllowsGrowth()
+func (s *client) mayStoreCopy(bytes int) bool {
+	return !s.session.persistent || s.Conn.Limits().FullVHost().AllowsCopy(bytes)
 }
 
 // postponeRetained takes the request that is first in the backlog.
@@ -51,7 +51,7 @@ func (s *client) postponeRetained(request *retainedRequest) {
 
 func (s *client) resumeRetained() {
 	p := s.postponed
-	if !s.mayStoreCopy() {
+	if !s.mayStoreCopy(0) {
 		p.timer.Reset(postponedInterval)
 		return
 	}
