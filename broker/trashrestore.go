@@ -205,7 +205,7 @@ func (r *TrashRestored) noteLifetime(to *Queue, a *Transfer) {
 // are restored nevertheless, because a queue with consumers can validly have any number of them.
 func (r *TrashRestored) noteDelayedExcess(to *Queue) {
 	cfg := &to.settings.Load().Config
-	if r.Done == 0 || r.More || cfg.Overflow != queue.DropHead || to.IsStream() {
+	if r.Done == 0 || cfg.Overflow != queue.DropHead || to.IsStream() {
 		return
 	}
 	to.mu.Lock()
@@ -232,6 +232,7 @@ func (r *trashReader) newRestore(a *Transfer, result *Transferred) (*transfer.Tr
 	}
 	x := target.newTransfer(result)
 	x.Guard = transfer.NewGuard(mode, transfer.FromTrash, a.From)
+	x.KeepsDelays = true
 	x.Browser, x.Source, x.To = r.browser(), &trashSource{r, target, queueOf(to[0])}, to
 	return x, nil
 }

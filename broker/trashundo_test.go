@@ -120,6 +120,35 @@ func TestRestoreWarnsOfDelayedMessagesThatWillNotFit(t *testing.T) {
 	}
 }
 
+func TestEachPartOfARestoreWarnsOfDelayedMessages(t *testing.T) {
+	n := newTestNode(t).useTrash(TrashOptions{})
+	n.quorum("q", number("x-max-length", 1))
+	n.putDelayed("", "q", "a b c")
+	n.purgeAll("q")
+	r := n.restoreMessages(TrashFilter{Name: "q"}, Transfer{Browse: Browse{Limit: 2}})
+	if !r.More || len(r.Notes) != 1 {
+		t.Errorf("the result of the first part is %+v", r)
+	}
+}
+
+func TestPreviewOfARestoreCountsDelayedMessagesAsAtRisk(t *testing.T) {
+	for limit, atRisk := range map[int64]int{3: 5, 5: 0} {
+		n := newTestNode(t).useTrash(TrashOptions{})
+		n.quorum("q", number("x-max-length", limit))
+		n.putDelayed("", "q", "a b c")
+		n.purgeAll("q")
+		n.put("q", "d e")
+		var restored int
+		review := n.dryRun(func(*Review) *Error {
+			result, e := n.b.trash.Restore(n.Conn, TrashFilter{Name: "q"}, &Transfer{})
+			restored = result.Done
+			return e
+		})
+		eq(t, "restored", []int{restored}, []int{3})
+		n.expectLoss(review, 0, atRisk)
+	}
+}
+
 func TestRestoreWarnsOfADestinationThatCanLoseItsMessages(t *testing.T) {
 	for want, successor := range map[string]QueueDeclare{
 		"is not durable":       {Name: "q"},

@@ -25,9 +25,12 @@ import (
 const maxRestoreNotes = 20
 
 func (r *TrashRestored) note(format string, args ...any) {
-	if len(r.Notes) < maxRestoreNotes {
-		r.Notes = append(r.Notes, fmt.Sprintf(format, args...))
-	} else if len(r.Notes) == maxRestoreNotes {
+	text := fmt.Sprintf(format, args...)
+	switch {
+	case slices.Contains(r.Notes, text):
+	case len(r.Notes) < maxRestoreNotes:
+		r.Notes = append(r.Notes, text)
+	case len(r.Notes) == maxRestoreNotes:
 		r.Notes = append(r.Notes, "Further notes are omitted.")
 	}
 }
@@ -357,6 +360,9 @@ func (tr *Trash) refill(c *Conn, q *Queue, id uint64, deadline time.Time, total 
 			e = nil
 		}
 		total.Done += part.Done
+		for _, text := range part.Notes {
+			total.note("%s", text)
+		}
 		if part.Failed > 0 {
 			total.Failed += part.Failed
 			total.Reason = cmp.Or(total.Reason, part.Reason)

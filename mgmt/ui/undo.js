@@ -83,7 +83,7 @@ export async function restore(steps, progress) {
     }
   }
   window.dispatchEvent(new Event("restored"));
-  const result = [...sentences, `${plural(done, "message")} restored.`, ...problems].join(" ");
+  const result = [...new Set(sentences), `${plural(done, "message")} restored.`, ...problems].join(" ");
   if (problems.size > 0) throw new Error(result);
   return result;
 }

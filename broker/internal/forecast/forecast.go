@@ -100,6 +100,8 @@ type outcome struct {
 	added       int // messages that the action puts into it
 	growth      int // added, minus those that have left the trial
 	growthBytes int64
+	notDue      int // the part of added that is delayed, and so not in growth
+	notDueBytes int64
 	retained    int // the part of DeadLettered that no target accepts yet
 	unfollowed  int // the part of DeadLettered that also takes a path with unknown effects
 	expiring    int // the part of added that can have a TTL of its own
@@ -169,6 +171,7 @@ func (f *Forecast) Report(add func(inventory.Effect)) {
 		if p.added > 0 {
 			p.Note("It receives %s.", inventory.Messages(p.added))
 			p.noteLifetime()
+			p.noteDelayedExcess()
 		}
 		add(p.Effect)
 	}
@@ -239,6 +242,13 @@ func (p *Queue) Add(size int) {
 	p.added++
 	p.growth++
 	p.growthBytes += int64(size)
+}
+
+// AddDelayed counts a message that the queue's limits meet only when it is due.
+func (p *Queue) AddDelayed(size int) {
+	p.added++
+	p.notDue++
+	p.notDueBytes += int64(size)
 }
 
 // force is Add for a message that may push others out.

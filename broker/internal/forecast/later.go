@@ -37,7 +37,7 @@ func (f *Forecast) progressOf(q Source) progress {
 	o := progress{Retained: f.unblocked[q]}
 	if p := f.queues[q]; p != nil {
 		o.Added = p.added + p.retained
-		o.Removed = p.added - p.growth
+		o.Removed = p.added - p.notDue - p.growth
 		o.Retained += p.Lost[inventory.DeadLetters]
 	}
 	return o
@@ -127,5 +127,22 @@ func (p *Queue) noteLifetime() {
 		p.Warn(p.transient, "It is a classic queue, so a restart deletes %s with delivery mode 1.")
 	} else {
 		warnAll("It is not durable, so a restart deletes its messages.")
+	}
+}
+
+// noteDelayedExcess warns if the messages of AddDelayed will push others out.
+func (p *Queue) noteDelayedExcess() {
+	if p.notDue == 0 {
+		return
+	}
+	cfg := &p.settings.Config
+	sm := p.q.LockState()
+	n, bytes := readyLater(sm, cfg)
+	n += p.growth + p.notDue
+	fits := sm.HasRoom(cfg, n, bytes+p.growthBytes+p.notDueBytes)
+	held := sm.Len() + n
+	p.q.UnlockState()
+	if !fits {
+		p.Warn(held, "Its length limit can remove up to %s when the delayed ones are due.")
 	}
 }

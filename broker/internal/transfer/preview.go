@@ -8,6 +8,7 @@ import (
 	"github.com/firemq/firemq/broker/internal/browse"
 	"github.com/firemq/firemq/broker/internal/forecast"
 	"github.com/firemq/firemq/broker/internal/inventory"
+	"github.com/firemq/firemq/broker/queue"
 )
 
 // Preview sets Result as Run would, and returns the effects on all queues. It calls accepted for each
@@ -36,16 +37,26 @@ func (x *previewer) Execute() *base.Error {
 }
 
 // NeedsBodies implements browse.Executor. A preview needs them for the origin, the priority, the
-// delivery mode, the size in a stream or a dead letter's route.
+// delivery mode, the due time, the size in a stream or a dead letter's route.
 func (x *previewer) NeedsBodies() bool {
 	if !x.Transfer.NeedsBodies() {
 		return false
 	}
-	if x.Request.Deed == browse.Replay || x.Guard.mode == AllowDrops {
+	if x.Request.Deed == browse.Replay || x.Guard.mode == AllowDrops || x.limitsLater() {
 		return true
 	}
 	to := x.To[0]
 	return to.IsStream() || x.Guard.mode == StopAtLoss && forecast.DeadLettersExcess(to) || forecast.LosesPersistence(x.From, to)
+}
+
+// limitsLater reports whether the destination's length limit can meet a message after the transfer.
+func (x *previewer) limitsLater() bool {
+	if !x.KeepsDelays {
+		return false
+	}
+	to := x.To[0]
+	s := to.Settings()
+	return !to.IsStream() && forecast.Bounded(to, s) && s.Config.Overflow == queue.DropHead
 }
 
 // Add implements browse.Executor.
@@ -73,9 +84,12 @@ func (x *previewer) Add(m *browse.Browsed) {
 	}
 	x.count(m, it.To, futures)
 	for _, p := range futures {
-		if x.Guard.mode == AllowDrops {
+		switch {
+		case x.Guard.mode == AllowDrops:
 			x.countDrops(p.AddWithDrops(m.Msg, it.Place))
-		} else {
+		case x.limitsLater() && m.Msg.Delay > x.Now():
+			p.AddDelayed(m.Size)
+		default:
 			p.Add(m.Size)
 		}
 	}

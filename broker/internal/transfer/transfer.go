@@ -23,6 +23,8 @@ type Transfer struct {
 	Target  Target
 	To      []Queue // the one destination of a copy or a move
 
+	KeepsDelays bool // a copy has the due time of its original, as in a restore
+
 	futures []*forecast.Queue // reused by futuresOf
 	// overQuota stops the selection for a destination. Unlike Guard.stopped, it lets the messages pass
 	// that are already in the batch.

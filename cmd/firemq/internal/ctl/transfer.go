@@ -235,7 +235,11 @@ func (v *transfer) sendBatches(args []string, body *ops.MessageSelection) (api.T
 		if r.Restored != nil {
 			total.Restored = cmp.Or(total.Restored, new(api.Restored))
 			total.Restored.Objects = append(total.Restored.Objects, r.Restored.Objects...)
-			total.Restored.Notes = append(total.Restored.Notes, r.Restored.Notes...)
+			for _, note := range r.Restored.Notes {
+				if !slices.Contains(total.Restored.Notes, note) { // each request can repeat a warning
+					total.Restored.Notes = append(total.Restored.Notes, note)
+				}
+			}
 		}
 		if !r.More || total.Done >= v.limit {
 			return total, nil
