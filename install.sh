@@ -1,7 +1,7 @@
 #!/bin/sh
 # Downloads a FireMQ release, verifies its SHA-256 checksum and installs the binary.
 #
-#   FIREMQ_VERSION       release tag, such as v0.4.0 (default: latest)
+#   FIREMQ_VERSION       release tag, such as v0.5.0 (default: latest)
 #   FIREMQ_INSTALL_DIR   target (default: /usr/local/bin if writable, otherwise ~/.local/bin)
 #   FIREMQ_DOWNLOAD_URL  URL of a directory with the archives and checksums.txt, for mirrors
 set -eu

@@ -2,9 +2,9 @@
 # what it needs. test/internal/suite/plan.go assigns the Go tests to the jobs.
 
 # The last release.
-PREVIOUS = c33d6978
+PREVIOUS = 8bd73288
 # The earlier releases have older cluster versions, so an upgrade from them also tests a change of that version.
-UPGRADE_FROM = $(PREVIOUS) 613e8ed6 942d8bf1 ac3322e
+UPGRADE_FROM = $(PREVIOUS) c33d6978 613e8ed6 942d8bf1 ac3322e
 # The release whose chart the Kubernetes job upgrades: the first in test/packaging/kube/helm.py.
 CHART_FROM = 942d8bf1
 # The last release that cannot read offloaded segments.

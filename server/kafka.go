@@ -34,7 +34,7 @@ type Kafka struct {
 	SuperStreamKeys    bool // see broker.Options
 
 	ACLRequests string // "auto" (or empty), "on" or "off"
-	MaxVersions string // "latest" (or empty), "0.4.0", "0.3.0" or "0.2.0"
+	MaxVersions string // "latest" (or empty), "0.5.0", "0.4.0", "0.3.0" or "0.2.0"
 
 	Limits         kafka.Limits
 	ProducerExpiry time.Duration // 0: one day
@@ -73,7 +73,7 @@ func (k *Kafka) servesACLs(acls *broker.ACLs) bool {
 
 var (
 	parseACLRequests = choiceOf("auto", "on", "off")
-	parseMaxVersions = choiceOf("latest", "0.4.0", "0.3.0", "0.2.0")
+	parseMaxVersions = choiceOf("latest", "0.5.0", "0.4.0", "0.3.0", "0.2.0")
 )
 
 func parseMappingRules(text string) (string, error) {
@@ -141,7 +141,7 @@ var kafkaSettings = []Setting{
 	},
 	{
 		Flag: "kafka-max-versions", Section: "kafka", Key: "max_versions", Default: "latest", Arg: "release", kind: text,
-		Help:  "advertise only the request versions of this FireMQ release: latest, 0.4.0, 0.3.0 or 0.2.0",
+		Help:  "advertise only the request versions of this FireMQ release: latest, 0.5.0, 0.4.0, 0.3.0 or 0.2.0",
 		apply: field(func(c *Config) *string { return &c.Options.Kafka.MaxVersions }, parseMaxVersions),
 	},
 	{

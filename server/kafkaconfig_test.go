@@ -25,7 +25,7 @@ func init() {
 			bad:  []sample{{"RULE:a/b", "rule 1"}},
 		},
 		"kafka-max-versions": {
-			good: []sample{{"0.2.0", ""}, {"0.3.0", ""}, {"0.4.0", ""}},
+			good: []sample{{"0.2.0", ""}, {"0.3.0", ""}, {"0.4.0", ""}, {"0.5.0", ""}},
 			bad:  []sample{{"4.1", "0.2.0"}},
 		},
 		"kafka-acl-requests": {

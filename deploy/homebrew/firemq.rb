@@ -1,7 +1,7 @@
 class Firemq < Formula
   desc "Message broker compatible with RabbitMQ clients"
   homepage "https://github.com/firemq/firemq"
-  url "https://github.com/firemq/firemq.git", tag: "v0.4.0"
+  url "https://github.com/firemq/firemq.git", tag: "v0.5.0"
   license "Apache-2.0"
   head "https://github.com/firemq/firemq.git", branch: "main"
 
@@ -20,7 +20,7 @@ class Firemq < Formula
   end
 
   test do
-    assert_match "0.4.0", shell_output("#{bin}/firemq version")
+    assert_match "0.5.0", shell_output("#{bin}/firemq version")
     system bin/"firemq", "bench", "--embedded", "--duration", "1s"
   end
 end

@@ -1,6 +1,6 @@
 name: firemq
 description: The Dart client for FireMQ, a message broker.
-version: 0.4.0
+version: 0.5.0
 publish_to: none
 
 environment:

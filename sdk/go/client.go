@@ -11,7 +11,7 @@ import (
 )
 
 // Version is this client's version, shown to the broker.
-const Version = "0.4.0"
+const Version = "0.5.0"
 
 const (
 	readBuffer = 64 << 10

@@ -196,7 +196,7 @@ func TestAdminListsFollowACLs(t *testing.T) {
 
 func TestCapHidesAdminLists(t *testing.T) {
 	t.Parallel()
-	for release, want := range map[string]bool{"0.3.0": false, "0.4.0": false, "latest": true} {
+	for release, want := range map[string]bool{"0.3.0": false, "0.4.0": false, "0.5.0": true, "latest": true} {
 		s := newScene(t, startFireMQ(t, "--kafka-max-versions="+release).Addr("kafka"), "capped")
 		advertised := s.dial().advertised()
 		s.equal("advertised for "+release, []bool{slices.Contains(advertised, "74:1"), slices.Contains(advertised, "75:0")}, []bool{want, want})

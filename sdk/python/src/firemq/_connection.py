@@ -12,7 +12,7 @@ from ._transport import Transport
 from ._url import Address
 from ._zstd import Compression
 
-VERSION = "0.4.0"
+VERSION = "0.5.0"
 MAX_REQUESTS = 65_536
 _HIGH_WATER = 256 << 10  # queued bytes at which publishes wait, so that acks can overtake them
 _MAX_HELD = 10_000  # tags that fit in a header
