@@ -69,7 +69,7 @@ profile)
 esac
 
 if [ -n "${BASE:-}" ]; then
-	base=$dir/firemq-$(git rev-parse --short=8 "$BASE^{commit}") # published tables state this name
+	base=$dir/firemq-$(git rev-parse --short=8 "$BASE^{commit}")
 	mkdir "$dir/source"
 	git archive --output "$dir/source.tar" "$BASE"
 	(cd "$dir/source" && tar -xf ../source.tar && go build -buildvcs=false -o "$base" ./cmd/firemq)

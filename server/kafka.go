@@ -57,6 +57,8 @@ func (k *Kafka) maxFormat() int {
 		return dataformat.Kafka4
 	case "0.3.0", "0.4.0": // these releases have the same request versions
 		return dataformat.Kafka44
+	case "0.5.0":
+		return dataformat.ConsumerLimit
 	}
 	return dataformat.Newest
 }

@@ -75,7 +75,7 @@ func (r results) latencyTable(c comparison) string {
 			if !r.has(l.name, b) {
 				return ""
 			}
-			return r.medians(l.name, []string{b}, p50) + " / " + r.medians(l.name, []string{b}, p99)
+			return r.median(l.name, b, p50) + " / " + r.median(l.name, b, p99)
 		}))
 	}
 	return benchstats.Table(rows)

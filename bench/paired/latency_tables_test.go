@@ -51,11 +51,20 @@ func TestEachLatencyIsPublishedOnce(t *testing.T) {
 	for load, inLatencyTable := range map[string]bool{"window-1": true, "window-10": false} {
 		r := slices.Concat(latencyRounds(load, "firemq", 7), latencyRounds(load, "lavinmq", 3))
 		table, wins := r.table("amqp", latency), r.wins(latency)
-		if strings.Contains(table, "7.0 / 3.0") == inLatencyTable || strings.Contains(wins, "p50") == inLatencyTable {
+		if strings.Contains(table, "| p50, ms | 7.0 | 3.0 |") == inLatencyTable || strings.Contains(wins, "p50") == inLatencyTable {
 			t.Errorf("%s:\n%s\n%s", load, table, wins)
 		}
 		if !strings.Contains(wins, "CPU") {
 			t.Errorf("%s lacks the peer's CPU time:\n%s", load, wins)
 		}
+	}
+}
+
+func TestWinsIncludeTheLatencyTables(t *testing.T) {
+	latency := slices.Concat(latencyRounds("window-1", "firemq", 4), latencyRounds("window-1", "firemq-early", 1),
+		latencyRounds("window-1", "lavinmq", 2))
+	wins := results{}.wins(latency)
+	if !strings.Contains(wins, "| Window 1 | p50 | LavinMQ 2.0× ±0% |\n") || strings.Contains(wins, "early") {
+		t.Errorf("the peer beats only the default:\n%s", wins)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -108,9 +109,8 @@ func (s *settings) publish(ctx context.Context, tables []string) error {
 	if err != nil {
 		return err
 	}
-	// This comes first, because the commit can change meanwhile.
 	const method = "METHOD"
-	machine, err := describeMachine(method)
+	machine, err := s.describeMachine(method)
 	if err != nil {
 		return err
 	}
@@ -189,7 +189,7 @@ func (s *settings) publishGrowth(ctx context.Context, names []string) error {
 	if err != nil {
 		return err
 	}
-	machine, err := describeMachine(fmt.Sprintf("in up to %d repetitions", s.repeats))
+	machine, err := s.describeMachine(fmt.Sprintf("in up to %d repetitions", s.repeats))
 	if err != nil {
 		return err
 	}
@@ -216,7 +216,7 @@ func (s *settings) publishBacklogs(ctx context.Context, names []string) error {
 	if err != nil {
 		return err
 	}
-	machine, err := describeMachine(fmt.Sprintf("in one run with a quiet period of %g s", s.quiet.Seconds()))
+	machine, err := s.describeMachine(fmt.Sprintf("in one run with a quiet period of %g s", s.quiet.Seconds()))
 	if err != nil {
 		return err
 	}
@@ -238,7 +238,7 @@ func (s *settings) publishBacklogs(ctx context.Context, names []string) error {
 // saveMixed runs the mixed load, and writes its samples and its plot into dir. It also writes the
 // old samples of the brokers that it does not measure, or that fail.
 func (s *settings) saveMixed(ctx context.Context, dir string, old mixedResults) error {
-	machine, err := describeMachine("in one run") // first, because the commit can change meanwhile
+	machine, err := s.describeMachine("in one run")
 	if err != nil {
 		return err
 	}
@@ -268,22 +268,34 @@ func (s *settings) publishMixed(ctx context.Context) error {
 	return errors.Join(s.saveMixed(ctx, resultsDir, old), rewriteDocuments("."))
 }
 
-func describeMachine(method string) (string, error) {
+// release returns the version that a build reports.
+func (s *settings) release(build string) string {
+	return version.FindString(commandOutput(s.builds[build][0], "version"))
+}
+
+var version = regexp.MustCompile(`\d+\.\d+\.\d+`)
+
+// commandOutput returns "" for a command that fails.
+func commandOutput(command ...string) string {
+	out, _ := exec.Command(command[0], command[1:]...).Output()
+	return strings.TrimSpace(string(out))
+}
+
+func (s *settings) describeMachine(method string) (string, error) {
+	if s.builds["firemq"] == nil {
+		return "", errors.New("the build firemq is missing: start the benchmark with bench/run.sh")
+	}
 	flush, err := measureFlush()
 	if err != nil {
 		return "", err
 	}
-	output := func(command ...string) string {
-		out, _ := exec.Command(command[0], command[1:]...).Output()
-		return strings.TrimSpace(string(out))
-	}
 	_, model, _ := strings.Cut(readText("/proc/cpuinfo"), "model name")
 	model, _, _ = strings.Cut(strings.TrimLeft(model, "\t :"), "\n")
-	return fmt.Sprintf("Measured on %s at commit %s, %s, with %d cores of an %s, Linux %s and %s.\n"+
+	return fmt.Sprintf("Measured on %s for release %s, %s, with %d cores of an %s, Linux %s and %s.\n"+
 		"On the %s file system, overwriting 4 KiB and calling fdatasync took a median of %s ms.\n",
-		time.Now().Format(time.DateOnly), output("git", "rev-parse", "--short=7", "HEAD"), method,
-		runtime.NumCPU(), model, strings.Split(output("uname", "-r"), "-")[0], runtime.Version(),
-		output("findmnt", "--noheadings", "--output", "FSTYPE", "--target", os.TempDir()), number(flush, 2)), nil
+		time.Now().Format(time.DateOnly), s.release("firemq"), method,
+		runtime.NumCPU(), model, strings.Split(commandOutput("uname", "-r"), "-")[0], runtime.Version(),
+		commandOutput("findmnt", "--noheadings", "--output", "FSTYPE", "--target", os.TempDir()), number(flush, 2)), nil
 }
 
 // measureFlush returns the median time of a small synchronous write, in ms.

@@ -73,7 +73,7 @@ func TestClusterRowsHaveAllColumns(t *testing.T) {
 		r = append(r, twoRounds("window-1", 1, strings.Fields(c.brokers)...)...)
 	}
 	lines := slices.Collect(strings.Lines(r.table("cluster", nil)))
-	if len(lines) != 5 || !strings.Contains(lines[0], "| JetStream with fsync | JetStream |") {
+	if len(lines) != 8 || !strings.Contains(lines[0], "| JetStream with fsync | JetStream |") {
 		t.Errorf("table: %q", lines)
 	}
 	for _, line := range lines {

@@ -20,6 +20,7 @@ type ratioCase struct {
 	above, below string // broker names, in which BUILD stands for each of ratioBuilds
 	figures      []metric
 	timing
+	volumeSpeed   int           // MiB/s; 0: the default
 	volumeLatency time.Duration // 0: the default
 	overConfirm   bool          // each latency is divided by the same percentile of the confirms
 }
@@ -62,9 +63,10 @@ var ratioCases = []ratioCase{
 		figures: []metric{cpu}, timing: timing{8, warmup, time.Second / 2},
 	},
 	{
-		name: "replication-rate", title: "48 KB on volumes: three nodes / one", load: "48kb",
+		name: "replication-rate", title: "48 KB on volumes with 25 MiB/s and 5 ms per request: three nodes / one", load: "48kb",
 		above: "BUILD-cluster-volume-unpinned", below: "BUILD-volume-unpinned",
-		figures: []metric{rate}, timing: timing{4, time.Second / 2, 3 * time.Second},
+		volumeSpeed: 25, volumeLatency: 5 * time.Millisecond, // on faster ones, two cores limit three nodes
+		figures: []metric{rate}, timing: timing{4, 2 * time.Second, 4 * time.Second},
 	},
 	{
 		name: "jetstream-cpu", title: "10 queues at 2,000/s on three nodes: JetStream with fsync / FireMQ", load: "paced-2000",
@@ -175,6 +177,7 @@ func (s *settings) runRatioCase(ctx context.Context, c ratioCase, override timin
 	run.rounds = cmp.Or(override.rounds, c.rounds)
 	run.warmup = cmp.Or(override.warmup, c.warmup)
 	run.turn = cmp.Or(override.turn, c.turn)
+	run.volumeSpeed = cmp.Or(s.volumeSpeed, c.volumeSpeed)
 	run.volumeLatency = cmp.Or(s.volumeLatency, c.volumeLatency)
 	if run.loads, err = findLoads([]string{c.load}); err != nil {
 		return nil, err
@@ -196,7 +199,7 @@ func (s *settings) publishRatios(ctx context.Context, names []string, override t
 	if err != nil {
 		return err
 	}
-	machine, err := describeMachine("in one run") // first, because the commit can change meanwhile
+	machine, err := s.describeMachine("in one run")
 	if err != nil {
 		return err
 	}
@@ -205,7 +208,7 @@ func (s *settings) publishRatios(ctx context.Context, names []string, override t
 		return err
 	}
 	machine, _, _ = strings.Cut(machine, "\n")
-	machine += fmt.Sprintf(" The base was `%s`.", filepath.Base(s.builds["base"][0]))
+	machine += fmt.Sprintf(" The base was release %s.", s.release("base"))
 	return errors.Join(
 		err,
 		writeSamples(file, replaceCases(old, fresh, func(s sample) string { return s.load })),

@@ -24,11 +24,11 @@ func (r ratioResults) cases() (names []string) {
 	return names
 }
 
-// table has two columns for each build.
+// table has three columns for each build.
 func (r ratioResults) table(builds []string) string {
-	header := []string{"Case", "Figure", "Ratio", "Medians"}
+	header := []string{"Case", "Figure", "First", "Second", "First / second"}
 	for _, build := range builds[1:] {
-		header = append(header, "Ratio of "+build, "Medians of "+build)
+		header = append(header, "First of "+build, "Second of "+build, "Ratio of "+build)
 	}
 	rows := [][]string{header}
 	for _, c := range ratioCases {
@@ -48,15 +48,15 @@ func (r ratioResults) table(builds []string) string {
 	return benchstats.Table(rows)
 }
 
-// cells returns the ratio and the medians of one figure.
+// cells returns both medians of one figure, and their ratio.
 func (r ratioResults) cells(c ratioCase, build string, m metric) []string {
 	if !c.covers(build) {
-		return []string{"", ""}
+		return []string{"", "", ""}
 	}
 	a, b := c.pair(build)
 	above, below := values(r, c.name, a, m), values(r, c.name, b, c.divisor(m))
-	medians := number(benchstats.Median(above), 2) + " / " + number(benchstats.Median(below), 2)
-	return []string{pairedRatio(above, below).String(), medians}
+	medians := []string{number(benchstats.Median(above), 2), number(benchstats.Median(below), 2)}
+	return append(medians, pairedRatio(above, below).String())
 }
 
 // section is empty if no case has been published.

@@ -36,11 +36,11 @@ func TestRatiosOfTheBaseArePrintedButNotPublished(t *testing.T) {
 	r := ratioResults(slices.Concat(
 		twoRounds(name, 30, "firemq-follower"), twoRounds(name, 20, "firemq-cluster"),
 		twoRounds(name, 80, "base-follower"), twoRounds(name, 40, "base-cluster")))
-	if got := r.table(ratioBuilds); !strings.HasSuffix(got, "| 1.50 ±0% | 30 / 20 | 2.00 ±0% | 80 / 40 |\n") {
+	if got := r.table(ratioBuilds); !strings.HasSuffix(got, "| 30 | 20 | 1.50 ±0% | 80 | 40 | 2.00 ±0% |\n") {
 		t.Errorf("printed:\n%s", got)
 	}
 	got := r.section(origins{name: "Measured."})
-	if !strings.HasPrefix(got, "Measured.\n") || !strings.HasSuffix(got, "| 1.50 ±0% | 30 / 20 |\n") {
+	if !strings.HasPrefix(got, "Measured.\n") || !strings.HasSuffix(got, "| 30 | 20 | 1.50 ±0% |\n") {
 		t.Errorf("published:\n%s", got)
 	}
 }
@@ -53,7 +53,7 @@ func TestEarlyDeliveryIsDividedByItsOwnConfirm(t *testing.T) {
 		t.Fatalf("the base has no early delivery, but the brokers are %v", brokers)
 	}
 	s := sample{name, brokers[0], 1, [metrics]float64{p50: 1, p99: 3, confirmP50: 4, confirmP99: 6}}
-	const want = "| p50, ms | 0.250 ±0% | 1.0 / 4.0 |  |  |\n|  | p99, ms | 0.500 ±0% | 3.0 / 6.0 |  |  |\n"
+	const want = "| p50, ms | 1.0 | 4.0 | 0.250 ±0% |  |  |  |\n|  | p99, ms | 3.0 | 6.0 | 0.500 ±0% |  |  |  |\n"
 	if got := (ratioResults{s, s}).table(ratioBuilds); !strings.HasSuffix(got, want) {
 		t.Errorf("printed:\n%s", got)
 	}

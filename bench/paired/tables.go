@@ -22,7 +22,9 @@ var brokerTitles = map[string]string{
 	"jetstream-cluster-fsync": "JetStream with fsync", "jetstream-follower-fsync": "JetStream with fsync",
 }
 
-var metricTitles = map[metric]string{cpu: "CPU, µs", rate: "Messages per second", p50: "p50, ms", p99: "p99, ms"}
+var metricTitles = map[metric]string{
+	cpu: "CPU, µs", kernel: "Kernel threads, µs", rate: "Messages per second", p50: "p50, ms", p99: "p99, ms",
+}
 
 // results are the samples of the published comparison.
 type results []sample
@@ -95,24 +97,21 @@ func rewriteDocuments(root string) error {
 	return nil
 }
 
-// lead returns the CPU time of a peer divided by FireMQ's, or "" if the peer was not measured.
-func (r results) lead(load, peer, own string) string {
-	e := ratio(r, load, peer, own, cpu)
+// factor formats a ratio. It returns "" for one that was not measured.
+func factor(e estimate) string {
 	if e.value == 0 {
 		return ""
 	}
 	return fmt.Sprintf("%s× ±%.0f%%", number(e.value, 2), 100*e.err)
 }
 
-// medians lists one metric of the brokers that have it.
-func (r results) medians(load string, brokers []string, m metric) string {
-	var list []string
-	for _, b := range brokers {
-		if v := values(r, load, b, m); len(v) > 0 && (m == kernel || benchstats.Median(v) > 0) {
-			list = append(list, number(benchstats.Median(v), 2))
-		}
+// median returns "" if the broker has no such figure.
+func (r results) median(load, broker string, m metric) string {
+	v := values(r, load, broker, m)
+	if len(v) == 0 || m != kernel && benchstats.Median(v) == 0 {
+		return ""
 	}
-	return strings.Join(list, " / ")
+	return number(benchstats.Median(v), 2)
 }
 
 // measured returns the brokers of a comparison, without the peers that were not installed.
@@ -124,50 +123,43 @@ func (r results) measured(c comparison) []string {
 	return brokers[:1+len(peers)]
 }
 
-// table refers to the latency tables for the loads that those have.
+// table has a column for each broker. It omits the latencies that the latency tables have.
 func (r results) table(name string, latency results) string {
 	comparisons := comparisonsOf(name)
-	peers := r.measured(comparisons[0])[1:]
-	rows := [][]string{tableHeader(peers...)}
+	header := []string{"Load", "Figure"}
+	for _, broker := range r.measured(comparisons[0]) {
+		header = append(header, brokerTitles[broker])
+	}
+	rows := [][]string{header}
 	for _, c := range comparisons {
-		rows = append(rows, r.rows(c, len(peers), latency)...)
+		brokers := r.measured(c)
+		for _, l := range c.findLoads() {
+			title := l.title + c.note
+			for _, m := range []metric{cpu, kernel, rate, p50} {
+				if r.median(l.name, brokers[0], m) == "" || m == p50 && latency.has(l.name, brokers[0]) {
+					continue
+				}
+				row := make([]string, len(header)) // a comparison can omit the last peers of its table
+				row[0], row[1] = title, metricTitles[m]
+				copy(row[2:], r.cells(l.name, brokers, m))
+				rows = append(rows, row)
+				title = ""
+			}
+		}
 	}
 	return benchstats.Table(rows)
 }
 
-func tableHeader(peers ...string) []string {
-	header := []string{"Load", "FireMQ, µs"}
-	for _, peer := range peers {
-		header = append(header, brokerTitles[peer])
+// cells has the median of each broker. A peer's CPU time also has its ratio to that of the first broker.
+func (r results) cells(load string, brokers []string, m metric) (cells []string) {
+	for i, broker := range brokers {
+		cell := r.median(load, broker, m)
+		if lead := factor(ratio(r, load, broker, brokers[0], m)); i > 0 && m == cpu && lead != "" {
+			cell += " (" + lead + ")"
+		}
+		cells = append(cells, cell)
 	}
-	return append(header, "Kernel, µs", "Messages per second", "p50, ms")
-}
-
-// rows has the loads that FireMQ has run. A comparison may omit the last peers of its table.
-func (r results) rows(c comparison, peerColumns int, latency results) (rows [][]string) {
-	brokers := r.measured(c)
-	own, peers := brokers[0], brokers[1:]
-	for _, l := range c.findLoads() {
-		cost := geometricMean(values(r, l.name, own, cpu))
-		if cost.value == 0 {
-			continue
-		}
-		row := []string{l.title + c.note, fmt.Sprintf("%s ±%.0f%%", number(cost.value, 2), 100*cost.err)}
-		for _, peer := range peers {
-			row = append(row, r.lead(l.name, peer, own))
-		}
-		for range peerColumns - len(peers) {
-			row = append(row, "")
-		}
-		row = append(row, r.medians(l.name, brokers, kernel), r.medians(l.name, brokers, rate))
-		if latency.has(l.name, own) {
-			row = append(row, "See [Latency](#latency)")
-		} else {
-			row = append(row, r.medians(l.name, brokers, p50))
-		}
-		rows = append(rows, row)
-	}
-	return rows
+	return cells
 }
 
 func (r results) headline() string {
@@ -179,7 +171,7 @@ func (r results) headline() string {
 	for _, load := range []string{"window-1000", "perftest", "window-1", "paced", "1m"} {
 		row := []string{titleOf(load)}
 		for _, peer := range peers {
-			row = append(row, r.lead(load, peer, "firemq"))
+			row = append(row, factor(ratio(r, load, peer, "firemq", cpu)))
 		}
 		rows = append(rows, row)
 	}
@@ -206,10 +198,10 @@ func volumeHeadline(mixed mixedResults, backlogs backlogResults) string {
 	})
 }
 
-// wins lists every figure in which a peer is better by more than the error, except for the figures of
-// the latency tables.
+// wins lists every figure of the protocol and latency tables in which a peer is better by more than
+// the error.
 func (r results) wins(latency results) string {
-	rows := [][]string{{"Load", "Peer", "Figure", "FireMQ / peer"}}
+	rows := [][]string{{"Load", "Figure", "Peers that are better, and by which factor"}}
 	for _, c := range costTables {
 		brokers := r.measured(c)
 		for _, l := range c.findLoads() {
@@ -217,22 +209,42 @@ func (r results) wins(latency results) string {
 			if !latency.has(l.name, brokers[0]) {
 				figures = append(figures, p50, p99)
 			}
-			for _, peer := range brokers[1:] {
-				rows = append(rows, r.winsOf(l.name, groupTitles[l.group]+l.title+c.note, brokers[0], peer, figures)...)
-			}
+			rows = append(rows, r.winsOf(l.name, c.titleOf(l), brokers[0], brokers[1:], figures...)...)
+		}
+	}
+	for _, c := range latencyTables {
+		brokers := strings.Fields(c.brokers)
+		for _, l := range c.findLoads() {
+			rows = append(rows, latency.winsOf(l.name, c.titleOf(l), brokers[0], brokers[2:], p50, p99)...)
+			rows = append(rows, latency.winsOf(l.name, c.titleOf(l)+", with early delivery", brokers[1], brokers[2:], p50, p99)...)
 		}
 	}
 	return benchstats.Table(rows)
 }
 
-func (r results) winsOf(load, title, own, peer string, figures []metric) (rows [][]string) {
+// titleOf names a load outside its own table.
+func (c comparison) titleOf(l load) string {
+	if strings.HasPrefix(c.table, "cluster") {
+		return "Three nodes: " + l.title + c.note
+	}
+	return groupTitles[l.group] + l.title
+}
+
+func (r results) winsOf(load, title, own string, peers []string, figures ...metric) (rows [][]string) {
 	for _, m := range figures {
-		worse, better := own, peer
-		if m == rate {
-			worse, better = peer, own
+		var winners []string
+		for _, peer := range peers {
+			worse, better := own, peer
+			if m == rate {
+				worse, better = peer, own
+			}
+			if e := ratio(r, load, worse, better, m); e.value > 1+max(e.err, minWin) {
+				winners = append(winners, brokerTitles[peer]+" "+factor(e))
+			}
 		}
-		if e := ratio(r, load, worse, better, m); e.value > 1+max(e.err, minWin) {
-			rows = append(rows, []string{title, brokerTitles[peer], metricTitles[m], r.medians(load, []string{own, peer}, m)})
+		if winners != nil {
+			name, _, _ := strings.Cut(metricTitles[m], ",") // a factor has no unit
+			rows = append(rows, []string{title, name, strings.Join(winners, "; ")})
 		}
 	}
 	return rows
