@@ -74,12 +74,17 @@ func (q *Queue) sampleRecovered() (sample []queue.Entry) {
 	seen := 0
 	var step []queue.Entry
 	for _, part := range []struct {
-		place queue.Place
-		steps int
-	}{{queue.Before(false), readySteps}, {queue.Before(true), delayedSteps}} {
+		browse func(*queue.Place, int, *[]queue.Entry) (more bool)
+		place  queue.Place
+		steps  int
+	}{
+		{q.sm.Browse, queue.Before(false), readySteps},
+		{q.sm.Browse, queue.Before(true), delayedSteps},
+		{q.sm.BrowseRetained, queue.Before(false), readySteps},
+	} {
 		for more := true; more && part.steps > 0 && !q.deleted; part.steps-- {
 			step = step[:0]
-			more = q.sm.Browse(&part.place, sampleStep, &step)
+			more = part.browse(&part.place, sampleStep, &step)
 			for _, e := range step {
 				if _, assumed := q.overhead.Estimate(e.Seq); e.Pos == 0 || !assumed {
 					continue

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/firemq/firemq/broker/internal/catalog"
 	"github.com/firemq/firemq/internal/dataformat"
@@ -110,11 +111,22 @@ func (u *Usage) format() (format int) {
 // HasQuotas reports whether any stored limit needs Enable.
 func (u *Usage) HasQuotas() bool { return u.format() != 0 }
 
+// measureAtStart bounds the time for which a start measures recovered messages. Until a queue is
+// measured, its headers do not count, and publishers and retries can take their space again.
+const measureAtStart = 100 * time.Millisecond
+
 // start applies the recovered limits.
 func (u *Usage) start() {
 	u.recovered = true
 	for _, v := range u.b.topo.vhosts {
 		u.applyLimits(v)
+	}
+	began := time.Now()
+	for len(u.unmeasured) > 0 && time.Since(began) < measureAtStart { // run is not started yet
+		u.unmeasured[0].measureOverhead()
+		u.unmeasured = u.unmeasured[1:]
+	}
+	for _, v := range u.b.topo.vhosts {
 		v.account.limits.Resume()
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/firemq/firemq/frames/table"
 	"github.com/firemq/firemq/internal/must"
@@ -114,6 +115,25 @@ func TestHeadersCountAcrossARestart(t *testing.T) {
 		for range 2 {
 			must.Eventually(n.t, "a full vhost", func() bool { return n.Limits().FullVHost() != nil })
 			restart()
+		}
+	})
+}
+
+func TestHeadersOfRetainedDeadLettersCountFromTheStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // its clock does not advance during the start
+		n := newTestNode(t)
+		n.ok(n.b.SetVHostLimit("/", quota.MaxBytes, 1<<30))
+		n.quorum("q", number("x-message-ttl", 0), word("x-overflow", "reject-publish"),
+			word("x-dead-letter-exchange", "missing"), word("x-dead-letter-strategy", "at-least-once"))
+		p := table.Properties{Has: table.HasHeaders, Headers: table.Table{word("trace", strings.Repeat("x", 10_000))}}
+		for range 20 {
+			n.ok(n.ch.Publish(n.NewPublish(&p, "", "q", nil)))
+		}
+		n.commit()
+		n.restart()
+		q, _ := n.b.Queue("/", "q")
+		if stored := q.Counts().StoredBytes; stored < 190_000 {
+			t.Errorf("20 dead letters with 10 kB of headers count as %d bytes", stored)
 		}
 	})
 }
