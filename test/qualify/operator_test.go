@@ -26,6 +26,7 @@ type archive struct {
 	// forwards marks the queue of a lane. It dead-letters what it drops, so its sink still gets that.
 	forwards bool
 
+	size      int // about the bytes of its messages
 	removed   int
 	undo      []string // the arguments of the command that the removal has printed; nil if it printed none
 	shortages int      // of the round, at the removal
@@ -114,6 +115,7 @@ func (r *round) freeArchiveName() string {
 
 // fill publishes about size bytes, and returns the number of messages.
 func (a *archive) fill(size int) int {
+	a.size = size
 	s := a.load.newSource(a.newName("archived"), false)
 	s.padding = strings.Repeat("x", min(maxPadding, size/100))
 	a.sink = a.load.newSink(s.name+" in "+a.queue, anyOrder, s)
@@ -133,6 +135,19 @@ func (r *round) undo() {
 	i := r.rng.IntN(len(r.archives))
 	a := r.archives[i]
 	r.archives = slices.Delete(r.archives, i, i+1)
+	a.undoAndRead()
+}
+
+// undoInLittleSpace lets another program take the space that the largest removal does not need to stay
+// in the trash. A random amount would rarely come near that bound.
+func (r *round) undoInLittleSpace() {
+	const emptyTrashMiB = 48 + 128 // the free space of the disk alarm, and the trash's distance from it
+	if len(r.archives) == 0 {
+		return
+	}
+	a := slices.MaxFunc(r.archives, func(a, b *archive) int { return a.size - b.size })
+	r.archives = slices.DeleteFunc(r.archives, func(other *archive) bool { return other == a })
+	r.fillDisks(int64(emptyTrashMiB + a.size>>20 + r.rng.IntN(64)))
 	a.undoAndRead()
 }
 

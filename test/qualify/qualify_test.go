@@ -194,8 +194,12 @@ func (c *campaign) report() {
 	must.Succeed(c, errors.Join(os.RemoveAll(dir), os.MkdirAll(dir, 0o755)))
 	for _, n := range c.allNodes() {
 		must.Succeed(c, os.WriteFile(filepath.Join(dir, n.Name+".log"), []byte(n.log()), 0o644))
-		if goroutines, err := n.api().Try("GET", "/api/pprof/goroutine?debug=1", nil); err == nil {
-			must.Succeed(c, os.WriteFile(filepath.Join(dir, n.Name+".goroutines"), []byte(goroutines), 0o644))
+		for name, path := range map[string]string{
+			"goroutines": "pprof/goroutine?debug=1", "queues.json": "queues", "consumers.json": "consumers", "trash.json": "trash",
+		} {
+			if text, err := n.api().Try("GET", "/api/"+path, nil); err == nil {
+				must.Succeed(c, os.WriteFile(filepath.Join(dir, n.Name+"."+name), []byte(text), 0o644))
+			}
 		}
 	}
 	var clients bytes.Buffer

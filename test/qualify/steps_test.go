@@ -24,7 +24,8 @@ type step struct {
 
 var steps = []step{
 	{"the operator removes messages", 4, (*round).removeMessages},
-	{"the operator undoes a removal", 3, (*round).undo},
+	{"the operator undoes a removal", 2, (*round).undo},
+	{"the operator undoes a removal in little space", 2, (*round).undoInLittleSpace},
 	{"the operator moves or imports messages", 2, (*round).transferMessages},
 	{"the operator changes a limit", 1, (*round).changeLimit},
 	{"the operator closes the connections", 1, (*round).closeConnections},

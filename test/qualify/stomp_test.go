@@ -5,6 +5,7 @@ package qualify
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/go-stomp/stomp/v3"
@@ -50,23 +51,39 @@ func publishSTOMP(s *source) client {
 	})
 }
 
+// consumeSTOMP uses only the library's frames. Its Subscription waits for ever if the broker closes the
+// connection just before the request.
 func consumeSTOMP(queue string, s *sink) client {
-	return onSTOMP(func(ctx context.Context, conn *stomp.Conn) error {
-		subscription, err := conn.Subscribe("/amq/queue/"+queue, stomp.AckClientIndividual, stomp.SubscribeOpt.Header("prefetch-count", "10"))
+	return func(ctx context.Context, n *node) error {
+		socket, err := dial(ctx, n.Addr("stomp"))
 		if err != nil {
 			return err
 		}
+		in, out := frame.NewReader(socket), frame.NewWriter(socket)
+		reply := frame.New(frame.CONNECT, frame.AcceptVersion, "1.2", frame.Login, n.user(), frame.Passcode, n.user(),
+			frame.Host, cmp.Or(n.vhost, "/"))
 		for {
-			m, err := subscription.Read()
-			if err != nil {
+			if err := out.Write(reply); err != nil {
 				return err
 			}
-			s.deliver(m.Body, m.Header.Get("redelivered") == "true")
-			if err := conn.Ack(m); err != nil {
+			f, err := in.Read()
+			for f == nil && err == nil { // a line break between frames
+				f, err = in.Read()
+			}
+			switch {
+			case err != nil:
 				return err
+			case f.Command == frame.CONNECTED:
+				reply = frame.New(frame.SUBSCRIBE, frame.Id, "1", frame.Destination, "/amq/queue/"+queue,
+					frame.Ack, frame.AckClientIndividual, "prefetch-count", "10")
+			case f.Command == frame.MESSAGE:
+				s.deliver(f.Body, f.Header.Get("redelivered") == "true")
+				reply = frame.New(frame.ACK, frame.Id, f.Header.Get(frame.Ack))
+			default:
+				return fmt.Errorf("%s: %s %s", f.Command, f.Header.Get(frame.Message), f.Body)
 			}
 		}
-	})
+	}
 }
 
 // silent drops the library's log, which reports each disconnect.
