@@ -167,7 +167,7 @@ func (r *round) audit() {
 		t.resumeConsumers()
 		for _, l := range t.lanes {
 			all = append(all, l.sinks()...)
-			if !l.needsRoom {
+			if !l.needsOperator {
 				selfDraining = append(selfDraining, l.sink)
 			}
 		}

@@ -28,8 +28,9 @@ type lane struct {
 	// settled has the messages that a retrying consumer has acknowledged. It is nil for other lanes.
 	settled *sink
 	entry   string // the first queue so far
-	// needsRoom marks a lane with a stage that stores as much as it frees. A full vhost may stop it.
-	needsRoom bool
+	// needsOperator marks a lane that need not drain by itself. A full vhost may stop a stage that stores
+	// as much as it frees, and poison messages of a high priority can take all of a delivery rate.
+	needsOperator bool
 }
 
 func (l *lane) sinks() []*sink {
@@ -215,7 +216,7 @@ var unorderedStages = []stage{
 	{"links", func(l *lane, to string) {
 		l.declare(l.entry, l.randomType())
 		l.sink.contract = anyOrder // a link repeats messages without the redelivered flag
-		l.needsRoom = true
+		l.needsOperator = true
 		uri := "amqp:///" + l.tenant.name
 		l.healthy().call("PUT", "/api/parameters/shovel/"+l.tenant.name+"/"+l.entry, arguments{"value": arguments{
 			"src-uri": uri, "src-queue": l.entry, "dest-uri": uri, "dest-queue": to, "reconnect-delay": 1,
@@ -230,6 +231,7 @@ func (l *lane) declareRetryLoop(args arguments) client {
 	l.put("exchanges", retries, arguments{"type": "fanout", "durable": true})
 	l.declare(retries, arguments{"x-message-ttl": 50, "x-dead-letter-exchange": retries})
 	l.sink.contract = anyOrder
+	l.needsOperator = l.source.keyed && args["x-group-by"] == nil && args["x-delivery-rate"] != nil
 	l.settled = l.load.newSink("the acks of "+l.sink.name, anyOrder, l.source)
 	queues := []string{l.entry, l.name + "-copy"}[:1+l.rng.IntN(2)]
 	l.note("  %s retries through %d queues", l.name, len(queues))
