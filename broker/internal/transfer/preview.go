@@ -87,7 +87,7 @@ func (x *previewer) Add(m *browse.Browsed) {
 		switch {
 		case x.Guard.mode == AllowDrops:
 			x.countDrops(p.AddWithDrops(m.Msg, it.Place))
-		case x.limitsLater() && m.Msg.Delay > x.Now():
+		case needsBody && x.limitsLater() && m.Msg.Delay > x.Now():
 			p.AddDelayed(m.Size)
 		default:
 			p.Add(m.Size)
