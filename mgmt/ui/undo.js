@@ -83,7 +83,8 @@ export async function restore(steps, progress) {
     }
   }
   window.dispatchEvent(new Event("restored"));
-  const result = [...new Set(sentences), `${plural(done, "message")} restored.`, ...problems].join(" ");
+  const notes = new Set(sentences); // each request can repeat a warning
+  const result = [...notes, `${plural(done, "message")} restored.`, ...problems].join(" ");
   if (problems.size > 0) throw new Error(result);
   return result;
 }
