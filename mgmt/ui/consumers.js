@@ -11,7 +11,7 @@ const EVERY = 10_000; // ms; each refresh fetches all consumers
 
 /** @type {Column[]} */
 const COLUMNS = [
-  { title: "Queue", sort: "queue.name", class: "source", cell: (c) => queueLink(c.queue) },
+  { title: "Queue", sort: "queue.name", class: "source whole", cell: (c) => queueLink(c.queue) },
   text("Vhost", "queue.vhost", { minWidth: 1000 }),
   text("Consumer tag", "consumer_tag", { ...PHONE, class: "source" }),
   {

@@ -178,6 +178,7 @@ test("the menu lists consumers", async (t) => {
   for (const width of [390, 1024]) {
     await resize(page, width, "consumers");
     assert.equal(await scrolls(page), false, `${width} px`);
+    assert.equal(await link(page, "notifications.email").evaluate((a) => a.getClientRects().length), 1, `${width} px`);
   }
   await checkPage(page, "consumers");
 
