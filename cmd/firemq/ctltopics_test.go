@@ -14,7 +14,8 @@ func TestTopicVerbs(t *testing.T) {
 	s.want(2, "add-partitions orders", "--total")
 	s.want(0, "show-topic orders --all", "orders-1", "segment.bytes")
 	s.want(0, "delete-queue orders-1 --dry-run", "That partition is offline")
-	s.want(0, "delete-topic orders --dry-run", "Stream 'orders-1' in vhost '/' is deleted with 1 message")
+	s.want(0, "delete-topic orders --dry-run", "Stream 'orders-1' in vhost '/' is deleted with 1 message (1 stored). It is part of topic 'orders'.",
+		"Exchange 'orders' in vhost '/' is deleted. It is part of topic 'orders'.")
 	deleted := s.want(0, "delete-topic orders")
 	s.want(1, "show-topic orders", "topic orders not found in vhost /: see firemq ctl list topics")
 	s.undo(deleted, "topic orders restored")
@@ -25,7 +26,7 @@ func TestBulkVerbs(t *testing.T) {
 	s := newTrashScript(t)
 	s.want(0, "declare-queue q2")
 	s.want(0, "declare-queue q3 --arg x-queue-type=stream")
-	s.want(0, "purge-queues q --dry-run", "2 queues selected, 1 skipped (streams).", "3 messages would be removed")
+	s.want(0, "purge-queues q --dry-run", "2 queues selected, 1 skipped (streams).", "3 messages would be lost")
 	s.want(1, "purge-queues q --max-lost 2")
 	s.want(1, "trash restore q.*", "add --pattern")
 	s.undo(s.want(0, "purge-queues q", "2 queues purged"), "3 messages restored")

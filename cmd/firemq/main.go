@@ -124,7 +124,9 @@ func newRoot(t terminal) *cobra.Command {
 	}
 	cluster := ctl.NewCluster(remote)
 	cluster.AddCommand(newClusterInit(t), newClusterRecover(t), newClusterLocal(t), newCheckScaleDown(t))
-	root.AddCommand(newInit(t), newConfig(t), newPub(t), newSub(t), ctl.New(remote), cluster, newBench(t), newDoctor(t), newRepair(t), newRestore(t), newBucket(t), ctl.NewMigrate(remote), newHealth(t), newVersion(t))
+	manage := ctl.New(remote)
+	ctl.SuggestVerbs(root, manage)
+	root.AddCommand(newInit(t), newConfig(t), newPub(t), newSub(t), manage, cluster, newBench(t), newDoctor(t), newRepair(t), newRestore(t), newBucket(t), ctl.NewMigrate(remote), newHealth(t), newVersion(t))
 	root.AddCommand(newTools(t)...)
 	root.InitDefaultCompletionCmd()
 	if c, _, err := root.Find([]string{"completion"}); err == nil {

@@ -133,6 +133,8 @@ func TestUsageErrors(t *testing.T) {
 		"unknown flag":         {nil, []string{"--amqpp", "1"}, "unknown flag: --amqpp: did you mean --amqp? see firemq --help"},
 		"unknown command":      {nil, []string{"serv"}, `unknown command or argument "serv"`},
 		"misspelt command":     {nil, []string{"bensh"}, `unknown command "bensh": did you mean bench? see firemq --help`},
+		"verb without ctl":     {nil, []string{"purge", "q"}, `unknown command "purge": did you mean ctl purge?`},
+		"synonym without ctl":  {nil, []string{"status"}, `unknown command "status": did you mean ctl overview?`},
 		"no argument":          {nil, []string{"sub"}, "QUEUE is missing: firemq sub QUEUE: see firemq sub --help"},
 		"unknown shell":        {nil, []string{"completion", "bsh"}, `unknown command "bsh": did you mean bash?`},
 		"no shell":             {nil, []string{"completion"}, "specify a shell (bash, zsh, fish or powershell)"},

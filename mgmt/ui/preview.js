@@ -83,7 +83,11 @@ function describe(
             : "No messages will be lost.",
         ),
     atRisk > 0 &&
-      h("p", { class: "problem" }, `${plural(atRisk, "more message")} can be lost later.`),
+      h(
+        "p",
+        { class: "problem" },
+        `${plural(atRisk, "more message")} can be removed or lost later.`,
+      ),
     (warnings ?? []).map((/** @type {string} */ text) => h("p", { class: "problem" }, text)),
     undo && h("p", {}, describeUndo(undo)),
     [...details, ...(effects ?? []).map((/** @type {Row} */ e) => e.description)].map((text) =>

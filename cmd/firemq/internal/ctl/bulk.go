@@ -8,7 +8,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/firemq/firemq/cmd/firemq/internal/console"
 	"github.com/firemq/firemq/internal/apiclient"
 	"github.com/firemq/firemq/internal/ops"
 	"github.com/firemq/firemq/mgmt/api"
@@ -36,10 +35,7 @@ func (x *ctl) bulkVerb(name, short, participle string, op *ops.Op[ops.QueuePatte
 		if err := apiclient.Decode(p, &result); err != nil {
 			return err
 		}
-		label := "lost" // scripts parse this line
-		if console.IsTerminal(x.t.out) {
-			label = fate(x.undo)
-		}
+		label := x.wordOnStdout(fate(x.undo), "lost")
 		return x.say("%s %s%s; messages %s: %d", count(result.Done, "queue"), participle, formatSkipped(&result), label, result.Lost)
 	})
 	c.Long = short + ".\n\nThe expression can match any part of a name, so anchor it with ^ and $. Streams and exclusive queues are skipped."

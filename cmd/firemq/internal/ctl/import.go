@@ -113,7 +113,7 @@ func (x *ctl) previewImport(document []byte, report api.ImportReport) error {
 		preview.Import = nil // its fields are at the top level of the output
 		exceeded = x.checkMaxLost(preview)
 		if len(preview.Effects) > 0 {
-			losses = formatPreview(preview)
+			losses = x.formatPreview(preview)
 		}
 	}
 	if !x.asJSON {

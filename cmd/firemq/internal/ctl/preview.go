@@ -62,6 +62,14 @@ func fate(u *api.Undo) string {
 	return "removed"
 }
 
+// wordOnStdout keeps the released word for a pipe or a file, because scripts parse those lines.
+func (x *ctl) wordOnStdout(forPeople, released string) string {
+	if console.IsTerminal(x.t.out) {
+		return forPeople
+	}
+	return released
+}
+
 // destroyAs is destroy with a format for the loss. The format gets a text such as "2 messages", and
 // their fate.
 func (x *ctl) destroyAs(loss string, call ops.Call, said string, args ...any) error {
@@ -99,7 +107,7 @@ func (x *ctl) perform(call ops.Call) ([]byte, http.Header, error) {
 		return nil, nil, cmp.Or(err, x.checkMaxLost(preview), retainedKept(preview.Retained, "would be deleted"), errPreviewed)
 	}
 	if preview.AtRisk > 0 {
-		fmt.Fprintf(x.t.err, "warning: %s can be lost later, which --max-lost does not count\n", count(preview.AtRisk, "message"))
+		fmt.Fprintf(x.t.err, "warning: %s can be removed or lost later, which --max-lost does not count\n", count(preview.AtRisk, "message"))
 	}
 	call.Common.MaxLost = ops.Set(x.maxLost)
 	return x.exchange(call)
@@ -138,10 +146,10 @@ func (x *ctl) printPreview(p *api.Preview, summary string) error {
 	if x.asJSON {
 		return x.printJSON(p)
 	}
-	return x.say("%s%s%s", summary, formatPreview(p), nothingChanged)
+	return x.say("%s%s%s", summary, x.formatPreview(p), nothingChanged)
 }
 
-func formatPreview(p *api.Preview) string {
+func (x *ctl) formatPreview(p *api.Preview) string {
 	var b strings.Builder
 	b.WriteString(formatSettingChanges(p.Settings))
 	for _, effect := range p.Effects {
@@ -159,10 +167,10 @@ func formatPreview(p *api.Preview) string {
 	case p.Lost == 0:
 		fmt.Fprintln(&b, "0 messages would be lost.")
 	default:
-		fmt.Fprintf(&b, "%s would be %s.\n", count(p.Lost, "message"), fate(p.Undo))
+		fmt.Fprintf(&b, "%s would be %s.\n", count(p.Lost, "message"), x.wordOnStdout(fate(p.Undo), "lost"))
 	}
 	if p.AtRisk > 0 {
-		fmt.Fprintln(&b, count(p.AtRisk, "more message"), "can be lost later.")
+		fmt.Fprintf(&b, "%s can be %s later.\n", count(p.AtRisk, "more message"), x.wordOnStdout("removed or lost", "lost"))
 	}
 	for _, text := range p.Warnings {
 		fmt.Fprintln(&b, "warning:", printable(text))

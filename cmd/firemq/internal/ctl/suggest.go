@@ -1,6 +1,7 @@
 package ctl
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -28,6 +29,24 @@ func refuseUnknownVerb(c *cobra.Command, args []string) error {
 		}
 	}
 	return noArgs(c, args)
+}
+
+// SuggestVerbs makes parent suggest the verb of ctl that a user has typed without "ctl". A misspelt verb
+// gets no suggestion there, because it can be a misspelt command of parent too.
+func SuggestVerbs(parent, ctl *cobra.Command) {
+	parent.Args = func(c *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			return nil
+		}
+		meant, ok := synonyms[args[0]]
+		if slices.ContainsFunc(ctl.Commands(), func(verb *cobra.Command) bool { return verb.Name() == args[0] }) {
+			meant, ok = args[0], true
+		}
+		if !ok {
+			return noArgs(c, args)
+		}
+		return usagef("unknown command %q: did you mean ctl %s? see %s --help", args[0], meant, c.CommandPath())
+	}
 }
 
 func meantVerb(root *cobra.Command, typed string) (string, bool) {

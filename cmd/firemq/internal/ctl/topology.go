@@ -111,8 +111,10 @@ func (x *ctl) topologyVerbs() []*cobra.Command {
 			return x.say("%s", result)
 		case x.asJSON:
 			return json.NewEncoder(x.t.out).Encode(map[string]any{"result": result, "messages": n})
+		case n == 0:
+			return x.say("%s: 0 messages removed", result)
 		default:
-			return x.say("%s: %s removed", result, count(n, "message"))
+			return x.say("%s: %s %s", result, count(n, "message"), x.wordOnStdout(fate(x.undo), "removed"))
 		}
 	})
 	purge.Long = purge.Short + ".\n\nThis includes delayed messages, waiting retries and retained dead letters."
