@@ -49,7 +49,7 @@ func (c *Conn) enableFormatFor(q *Queue) *Error {
 	}
 	enable := func() *Error {
 		if err := b.enableWorkQueues(groups); err != nil {
-			return refuse(PreconditionFailed, "cannot declare %s with message groups or delivery limits: %v", queueName(q.name, q.vhost), err)
+			return refuse(PreconditionFailed, "cannot declare %s with message groups, a delivery rate or max-unacked: %v", queueName(q.name, q.vhost), err)
 		}
 		return nil
 	}

@@ -123,7 +123,7 @@ func (u *PolicyUpdate) raiseClusterVersion() *Error {
 		enable func() error // may be nil
 	}{
 		{"a local retention", PolicyDef.NeedsFormat11, u.b.opt.Offloading.MayOffload},
-		{"delivery limits", PolicyDef.LimitsDeliveries, func() error { return u.b.enableWorkQueues(false) }},
+		{"a delivery rate or max-unacked", PolicyDef.LimitsDeliveries, func() error { return u.b.enableWorkQueues(false) }},
 		{"deliver-early", func(d PolicyDef) bool { return private.Of(d.Policy).SetsEarlyDelivery() }, u.b.opt.enableEarlyDelivery},
 		{queuekey.RequireGroupKey, setsRequireGroupKey, u.b.opt.enableRequiredGroupKey},
 	} {

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/firemq/firemq/broker/internal/forecast"
@@ -113,22 +114,33 @@ func (r *Review) addExchange(c *Conn, name string, partitions ...string) {
 	if r == nil {
 		return
 	}
-	e := c.b.ExchangeContents(c.vhost.name, name).Deletion()
-	if e.Lost.Total() > 0 {
-		e.Note("They are dropped when they are due, unless the exchange is declared and bound again.")
-	}
-	r.Add(e)
-	r.addPartitions(c, name, partitions)
+	r.addDeletions(c, name, partitions)
 }
 
-// addPartitions adds the deletion of streams. exchange is deleted with them, unless it is empty.
-func (r *Review) addPartitions(c *Conn, exchange string, partitions []string) {
+// addTopic adds the deletion of a topic's streams, and of exchange unless it is empty.
+func (r *Review) addTopic(c *Conn, t *KafkaTopic, exchange string) {
 	if r == nil {
 		return
 	}
+	r.addDeletions(c, exchange, t.Streams, fmt.Sprintf("It is part of topic '%s'.", t.Name))
+}
+
+// addDeletions adds the notes to the effect on each deleted object. exchange may be empty.
+func (r *Review) addDeletions(c *Conn, exchange string, partitions []string, notes ...string) {
+	add := func(e Effect) {
+		e.Notes = append(e.Notes, notes...)
+		r.Add(e)
+	}
+	if exchange != "" {
+		e := c.b.ExchangeContents(c.vhost.name, exchange).Deletion()
+		if e.Lost.Total() > 0 {
+			e.Note("They are dropped when they are due, unless the exchange is declared and bound again.")
+		}
+		add(e)
+	}
 	for _, partition := range slices.Compact(slices.Sorted(slices.Values(partitions))) {
 		if q, exists := c.b.Queue(c.vhost.name, partition); exists && q.IsStream() {
-			r.Add(q.Contents().Deletion())
+			add(q.Contents().Deletion())
 		}
 	}
 	r.addStranded(c.b, c.vhost.name, routeChange{exchange: exchange, queues: partitions})

@@ -108,7 +108,7 @@ func (p *Queue) warnOfSlowerDeliveries(n int) {
 		p.Note("It will fill sooner, and then drops its oldest messages.")
 	}
 	if expires || drops {
-		p.Warn(n, "The delivery limits put %s at risk.")
+		p.Warn(n, "The slower delivery puts %s at risk.")
 	}
 }
 
