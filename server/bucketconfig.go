@@ -83,7 +83,7 @@ var bucketSettings = []Setting{
 	},
 	{
 		Flag: "bucket-ownership", Section: "bucket", Key: "ownership", Default: "strict", Arg: "mode", kind: text,
-		Help:  "strict, or lenient for the rules of release 0.3.0, which check no take-over and protect no guest",
+		Help:  "strict, or lenient, which checks no take-over and protects no guest",
 		apply: field(func(c *Config) *bool { return &c.Options.Bucket.LenientOwnership }, enumOf(map[string]bool{"strict": false, "lenient": true})),
 	},
 	{

@@ -148,7 +148,7 @@ var kafkaSettings = []Setting{
 	},
 	{
 		Flag: "kafka-acl-requests", Section: "kafka", Key: "acl_requests", Default: "auto", Arg: "mode", kind: text,
-		Help:  "let Kafka clients list and change ACLs: on, off, or auto (off for data from before 0.3.0 until an operator adds an ACL); stored ACLs always apply",
+		Help:  "let Kafka clients list and change ACLs: on, off, or auto (upgraded data can need an operator to add the first ACL); stored ACLs always apply",
 		apply: field(func(c *Config) *string { return &c.Options.Kafka.ACLRequests }, parseACLRequests),
 	},
 	kafkaDuration("transaction_max_timeout", "15m", "highest transaction.timeout.ms that a producer may set",

@@ -45,7 +45,8 @@ func (d *doctor) missingGroupKeys(v *broker.QueueView, found reporter) {
 	cause := fmt.Sprintf("%s had no key in %q since the broker started, the last %s ago. %s",
 		count(int(keyless.Messages), "message", "messages"), v.GroupBy, lasted(age), result)
 	found("group-key-missing", "Messages arrive without a group key.", cause,
-		"Make publishers send the key; header names are case-sensitive. Set require-group-key to true to refuse such messages, or to false if they are intended.",
+		"Make publishers send the key; header names are case-sensitive. Set require-group-key to true to refuse such messages, or to false if they are intended. "+
+			"Either value prevents a rollback to 0.4.0.",
 		policiesPage)
 }
 

@@ -298,7 +298,8 @@ var findings = map[string]words{
 		`List the groups with "firemq ctl blocked-groups NAME". Fix or remove a message that keeps failing. If order does not matter, raise group-concurrency.`},
 	"group-key-missing": {api.Warning, "queue", `Messages arrive without a group key\.`,
 		`\d+ messages? had no key in ".+" since the broker started, the last .+ ago\. (Such messages have no order|The queue refuses such a publish)\.`,
-		"Make publishers send the key; header names are case-sensitive. Set require-group-key to true to refuse such messages, or to false if they are intended."},
+		"Make publishers send the key; header names are case-sensitive. Set require-group-key to true to refuse such messages, or to false if they are intended. " +
+			"Either value prevents a rollback to 0.4.0."},
 	"queue-paused": {api.Warning, "queue", `The queue is paused and delivers no messages\.`, `It has 1 ready message\. .+`,
 		`When its consumers can continue, run "firemq ctl resume-queue q".`},
 	"stream-limit-exempt": {api.Warning, "queue", `The operator policy does not limit the size of this stream\.`, `.+ operator policy 'cap'\.`,
