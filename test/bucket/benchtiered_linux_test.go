@@ -29,7 +29,7 @@ var (
 	offloadedFiles = flag.Int("files", 250_000, "offloaded segments at the start")
 )
 
-const replayRounds = 3
+const replayRounds = 5
 
 // replayBench has the same records in the streams "local" and "offloaded".
 type replayBench struct {
