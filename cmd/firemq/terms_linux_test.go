@@ -1,25 +1,25 @@
 package main
 
 import (
-	"bufio"
 	"io"
+	"os"
 	"strings"
 	"testing"
 
-	"github.com/firemq/firemq/internal/must"
+	"github.com/firemq/firemq/internal/testpty"
 )
 
 // wantOnTerminal is want for a command that succeeds, and whose standard output is a terminal.
 func (s ctlScript) wantOnTerminal(t *testing.T, line, text string) {
 	t.Helper()
-	master, slave := openPTY(t)
 	env := func(name string) (string, bool) {
 		value, ok := map[string]string{"FIREMQ_HTTP_URL": s.url}[name]
 		return value, ok
 	}
-	status := run(t.Context(), terminal{in: strings.NewReader(""), out: slave, err: io.Discard, env: env}, strings.Fields("ctl "+line))
-	must.Get(slave.WriteString("\x00"))(t)
-	got := must.Get(bufio.NewReader(master).ReadString(0))(t)
+	var status int
+	got := testpty.Capture(t, func(out *os.File) {
+		status = run(t.Context(), terminal{in: strings.NewReader(""), out: out, err: io.Discard, env: env}, strings.Fields("ctl "+line))
+	})
 	if status != exitOK || !strings.Contains(got, text) {
 		t.Errorf("%s: got status %d and %q, want %q", line, status, got, text)
 	}

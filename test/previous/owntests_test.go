@@ -121,7 +121,9 @@ func (p *oldPackage) run(names, env []string) (failures []*Difference) {
 		case "skip":
 			t.Logf("skipped:\n%s", output[name])
 		case "fail":
-			failures = append(failures, &Difference{Kind: name, Text: output[name]})
+			for _, part := range failedParts(results, name) {
+				failures = append(failures, &Difference{Kind: name, Text: output[part]})
+			}
 		default:
 			t.Errorf("%s reported no result\n%s", name, output[name])
 		}
@@ -158,7 +160,26 @@ func wrapBinary(t *testing.T, env []string) (wrapper, starts string) {
 	return wrapper, starts
 }
 
-// readEvents returns the last action and output of each top-level test. The key "" has the rest.
+// failedParts returns the innermost failed subtests of a test, or else the test. An entry that matches one
+// of them thus does not excuse the others.
+func failedParts(results map[string]string, test string) (parts []string) {
+	var failed []string
+	for name, result := range results {
+		if result == "fail" && strings.HasPrefix(name+"/", test+"/") {
+			failed = append(failed, name)
+		}
+	}
+	slices.Sort(failed)
+	for _, name := range failed {
+		if !slices.ContainsFunc(failed, func(other string) bool { return strings.HasPrefix(other, name+"/") }) {
+			parts = append(parts, name)
+		}
+	}
+	return parts
+}
+
+// readEvents returns the last action and the output of each test and subtest. The output of a top-level
+// test includes that of its subtests, and the key "" has the rest.
 func readEvents(events []byte) (results, output map[string]string) {
 	results = map[string]string{}
 	output = map[string]string{}
@@ -170,8 +191,11 @@ func readEvents(events []byte) (results, output map[string]string) {
 		}
 		name, _, isSubtest := strings.Cut(e.Test, "/")
 		output[name] += e.Output
-		if !isSubtest && e.Output == "" {
-			results[name] = e.Action
+		if isSubtest {
+			output[e.Test] += e.Output
+		}
+		if e.Output == "" {
+			results[e.Test] = e.Action
 		}
 	}
 	return results, output

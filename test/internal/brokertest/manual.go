@@ -2,7 +2,6 @@ package brokertest
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -32,25 +31,4 @@ func ManualSteps(t testing.TB, page, from, to string) (steps []ManualStep) {
 		t.Fatalf("%s has no commands between %q and %q", page, from, to)
 	}
 	return steps
-}
-
-// varying matches the output that differs from run to run: times, and the IDs of the trash.
-var varying = regexp.MustCompile(`\d{4}-\d\d-\d\dT[\d:.]+Z|--id \d+ --last-id \d+`)
-
-// RunManual runs steps against the broker in the directory dir, and compares their output. paths precede
-// the PATH of the test.
-func (b *Broker) RunManual(t *testing.T, dir string, steps []ManualStep, paths ...string) {
-	t.Helper()
-	bin := t.TempDir()
-	must.Succeed(t, os.Symlink(Binary(t), filepath.Join(bin, "firemq")))
-	path := strings.Join(append(paths, bin), ":") + ":" + os.Getenv("PATH")
-	for _, step := range steps {
-		cmd := exec.CommandContext(t.Context(), "sh", "-ec", step.Script)
-		cmd.Dir = dir
-		cmd.Env = append(os.Environ(), "PATH="+path, "AMQP_URL="+b.AMQPURL, "FIREMQ_URL="+b.FireURL, "FIREMQ_HTTP_URL="+b.API.URL)
-		out, err := cmd.CombinedOutput()
-		if err != nil || step.Output != "" && varying.ReplaceAllString(string(out), "") != varying.ReplaceAllString(step.Output, "") {
-			t.Errorf("%s: %v, printed\n%s\nwant\n%s", step.Script, err, out, step.Output)
-		}
-	}
 }
