@@ -33,7 +33,8 @@ type node struct {
 	api          brokertest.API
 	addr         func(flag string) string
 	launch, kill func()
-	process      *brokertest.Broker // nil for RabbitMQ
+	process      *brokertest.Broker   // nil for RabbitMQ
+	rabbitMQ     *brokertest.RabbitMQ // nil for FireMQ
 }
 
 func newNode(t testing.TB, addr func(flag string) string) *node {

@@ -26,6 +26,7 @@ func startRabbitMQWith(t testing.TB, o brokertest.RabbitMQOptions) *node {
 	n := newNode(t, r.Addr)
 	n.launch = func() { must.Succeed(t, r.Start()) }
 	n.kill = r.Kill
+	n.rabbitMQ = r
 	return n
 }
 
@@ -63,6 +64,7 @@ func TestInteropMigrate(t *testing.T) {
 	src.declare("single", object{"x-queue-type": "quorum", "x-single-active-consumer": true})
 	src.fill("single", 10, 100)
 	src.declare("stream", object{"x-queue-type": "stream"})
+	must.Succeed(t, src.rabbitMQ.SaveQuorumQueues())
 	// A length limit keeps the migration from finishing before both kills.
 	const limit = "/api/operator-policies/%2F/limit"
 	dest.call("PUT", limit, object{"pattern": "", "definition": object{"max-length": each * 9 / 10, "overflow": "reject-publish"}})

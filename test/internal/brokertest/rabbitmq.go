@@ -165,6 +165,18 @@ func (r *RabbitMQ) Stop() error {
 	return nil
 }
 
+// SaveQuorumQueues makes the declared quorum queues survive Kill. RabbitMQ buffers their registration for
+// some seconds, and a queue that has lost it never answers again.
+func (r *RabbitMQ) SaveQuorumQueues() error {
+	cmd := r.command(RabbitMQProgram("rabbitmqctl"))
+	cmd.Args = append(cmd.Args, "--node", r.Name, "eval", "[ok = dets:sync(Table) || Table <- dets:all()].")
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		return fmt.Errorf("sync RabbitMQ's tables: %w\n%s", err, out)
+	}
+	return nil
+}
+
 // Kill ends the node as kill -9 does.
 func (r *RabbitMQ) Kill() { r.server.Kill() }
 
