@@ -46,7 +46,7 @@ var forbidden = []struct {
 }
 
 // testSupport may be imported only by tests and by itself.
-const testSupport patterns = "internal/leak internal/must internal/rawamqp internal/seeded internal/testuser internal/tier " +
+const testSupport patterns = "internal/leak internal/must internal/rawamqp internal/seeded internal/testpty internal/testuser internal/tier " +
 	"internal/bucket/buckettest internal/frames/kafka/kafkatest session/internal/sessiontest " +
 	"mgmt/internal/findings/findingstest test/..."
 
@@ -75,7 +75,7 @@ var homes = map[string][]string{
 	"golang.org/x/text":                       {"cmd/firemq/internal/messagefile"},
 	"golang.org/x/term":                       {"cmd/firemq", "cmd/firemq/internal/console", "cmd/firemq/internal/ctl"},
 	"github.com/coreos/go-systemd/v22":        {"cmd/firemq"},
-	"golang.org/x/sys":                        {"bench", "cmd/firemq", "internal/admission", "internal/vfs", "loop", "server", "internal/procs", "internal/procstat"},
+	"golang.org/x/sys":                        {"bench", "cmd/firemq", "internal/admission", "internal/vfs", "loop", "server", "internal/procs", "internal/procstat", "internal/testpty"},
 	"go.opentelemetry.io/otel":                {"tracing"},
 	"go.opentelemetry.io/proto/otlp":          {"tracing"},
 	"go.etcd.io/raft/v3":                      {"internal/cluster/wal", "internal/cluster"},

@@ -299,7 +299,14 @@ func TestBlockedShovelRequestsOnlyWhatItReads(t *testing.T) {
 	n.declare("b", object{"x-max-length": warmUp, "x-overflow": "reject-publish"})
 	n.fill("a", 300, backlogSize)
 	n.setShovel(nil)
-	n.await("a full window", func(s api.Shovel) bool { return s.Reason != "" && s.Pending > 1 })
+	// Pending omits the deliveries that arrive after the first refusal, so the source must show them.
+	n.await("a full window", func(s api.Shovel) bool {
+		var source struct {
+			Unacked int `json:"messages_unacknowledged"`
+		}
+		n.api.Get(n.t, "/api/queues/%2F/a", &source)
+		return s.Reason != "" && source.Unacked > 1
+	})
 	var consumers []api.Consumer
 	n.api.Get(n.t, "/api/consumers", &consumers)
 	for _, c := range consumers {
