@@ -178,6 +178,18 @@ func failedParts(results map[string]string, test string) (parts []string) {
 	return parts
 }
 
+func TestFailedParts(t *testing.T) {
+	results := map[string]string{
+		"TestA": "fail", "TestA/x": "fail", "TestA/x/deep": "fail", "TestA/xy": "fail", "TestA/z": "pass",
+		"TestAB": "fail", "TestC": "pass",
+	}
+	for test, want := range map[string][]string{"TestA": {"TestA/x/deep", "TestA/xy"}, "TestAB": {"TestAB"}, "TestC": nil} {
+		if got := failedParts(results, test); !slices.Equal(got, want) {
+			t.Errorf("%s: got %q, want %q", test, got, want)
+		}
+	}
+}
+
 // readEvents returns the last action and the output of each test and subtest. The output of a top-level
 // test includes that of its subtests, and the key "" has the rest.
 func readEvents(events []byte) (results, output map[string]string) {

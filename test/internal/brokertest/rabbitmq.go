@@ -165,8 +165,8 @@ func (r *RabbitMQ) Stop() error {
 	return nil
 }
 
-// SaveQuorumQueues makes the declared quorum queues survive Kill. RabbitMQ buffers their registration for
-// some seconds, and a queue that has lost it never answers again.
+// SaveQuorumQueues makes the declared quorum queues survive Kill. RabbitMQ briefly buffers their
+// registration, and a queue that has lost it never answers again.
 func (r *RabbitMQ) SaveQuorumQueues() error {
 	cmd := r.command(RabbitMQProgram("rabbitmqctl"))
 	cmd.Args = append(cmd.Args, "--node", r.Name, "eval", "[ok = dets:sync(Table) || Table <- dets:all()].")
