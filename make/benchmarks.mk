@@ -88,14 +88,15 @@ bench-work-queues: rabbitmq test-binary
 
 ## Benchmark: Thousands of clients that connect at once, and the pause at a change of the leader
 bench-storm: oracle-next-deps test-binary
-	FIREMQ_BIN=$(TEST_BIN) go test -C test ./cluster -run='^$$' -bench=StormTLS -benchtime=1x -timeout=30m
-	FIREMQ_BIN=$(TEST_BIN) go test -C test ./cluster -run='^$$' -bench=StormCluster -benchtime=1x -exec='taskset -c 0'
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./cluster -run='^$$' -bench=StormTLS -benchtime=1x -count=3 -timeout=30m
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./cluster -run='^$$' -bench=StormCluster -benchtime=1x -count=3 -timeout=30m -exec='taskset -c 0'
 	FIREMQ_BIN=$(TEST_BIN) go test -C test ./cluster -run='^$$' -bench=Handover -benchtime=1x
 
 BACKLOG_MIB = 256
 ## Benchmark: Continuous backup and restore on a simulated store, beside a backlog of BACKLOG_MIB
 bench-bucket: test-binary
-	FIREMQ_BIN=$(TEST_BIN) go test -C test ./bucket -run='^$$' -bench='Busy|Idle' -benchtime=1x -timeout=30m -backlog=$(BACKLOG_MIB)
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./bucket -run='^$$' -bench=Busy -benchtime=1x -count=3 -timeout=60m -backlog=$(BACKLOG_MIB)
+	FIREMQ_BIN=$(TEST_BIN) go test -C test ./bucket -run='^$$' -bench=Idle -benchtime=1x -backlog=$(BACKLOG_MIB)
 
 ## Benchmark: The same with ten times the backlog (needs 6 GiB of memory)
 bench-large-bucket:
