@@ -11,7 +11,7 @@ LIMIT        = 1.5
 bench-mixed bench-compare bench-backlog bench-federation bench-storm: export FIREMQ_RABBITMQ_DIR := $(CURDIR)/.cache/rabbitmq-4.3
 
 # The runs behind BENCHMARKS.md. The first five rewrite their tables, and the others only print figures.
-PARTS = compare mixed backlog growth ratios storm tiered bucket compression federation actions trash serial
+PARTS = compare mixed backlog growth ratios storm tiered bucket compression federation actions export trash limits work-queues serial
 
 ## Benchmark: All of BENCHMARKS.md in one run, or some PARTS; saves each output in .cache/bench (needs root)
 bench-all:
