@@ -238,6 +238,7 @@ export function policies(ctx) {
   const edit = (kind, p) => previewDialog({
     title: p ? `Policy ${p.name}` : kind === "policies" ? "New policy" : "New operator policy", verb: "Save", kind: "primary", fields: fields(kind, p),
     request: async (v) => {
+      if (!p && !v.vhost) throw new Error("You have access to no vhost. Ask an administrator for permissions.");
       const where = path(kind, p?.vhost ?? v.vhost, p?.name ?? v.name);
       checkPolicyKeys(v.definition, kind !== "policies", p?.definition);
       if (!p) await refuseExisting(where, `Policy ${v.name}`);

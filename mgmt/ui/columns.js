@@ -1,8 +1,8 @@
 // The columns of tables and lists.
-import { button, bytes, num, rate } from "./dom.js";
+import { button, bytes, num, rate, wrappable } from "./dom.js";
 import { formDialog } from "./form.js";
 
-/** @import { Column, Values } from "./types.js" */
+/** @import { Column, Row, Values } from "./types.js" */
 
 /**
  * @param {(value: any) => string} format @param {boolean} numeric
@@ -27,7 +27,10 @@ export const text = column((v) => v, false),
 /** @param {Column["cell"]} cell */
 export const actionColumn = (cell) => ({ title: "Actions", class: "act", cell });
 
-export const VHOST = text("Vhost", "vhost"),
+/** A vhost's name wraps early, to leave the room to the other columns. @param {Row} row */
+export const vhostCell = (row) => wrappable(row.vhost ?? "", 12);
+
+export const VHOST = text("Vhost", "vhost", { cell: vhostCell }),
   PHONE = { phone: true },
   OPTIONAL = { class: "optional" };
 

@@ -1,9 +1,8 @@
 // The list of all consumers.
 import { get, messageOf } from "./api.js";
-import { PHONE, count, text } from "./columns.js";
-import { anchor, num } from "./dom.js";
+import { PHONE, count, text, vhostCell } from "./columns.js";
+import { anchor, num, wrappable } from "./dom.js";
 import { listPage } from "./list.js";
-import { queueLink } from "./queues.js";
 
 /** @import { Column, Context, Row, Values } from "./types.js" */
 
@@ -11,8 +10,13 @@ const EVERY = 10_000; // ms; each refresh fetches all consumers
 
 /** @type {Column[]} */
 const COLUMNS = [
-  { title: "Queue", sort: "queue.name", class: "source whole", cell: (c) => queueLink(c.queue) },
-  text("Vhost", "queue.vhost", { minWidth: 1000 }),
+  {
+    title: "Queue",
+    sort: "queue.name",
+    class: "source whole",
+    cell: ({ queue: { vhost, name } }) => anchor(wrappable(name), "queues", vhost, name),
+  },
+  text("Vhost", "queue.vhost", { minWidth: 1000, cell: (c) => vhostCell(c.queue) }),
   text("Consumer tag", "consumer_tag", { ...PHONE, class: "source" }),
   {
     title: "Channel",
@@ -80,7 +84,8 @@ export const consumers = (ctx) => ({
     where: () => `/consumers${ctx.scope}`,
     fetchPage,
     fields: "queue",
-    empty: "No consumers are visible.",
+    empty:
+      "No consumers are visible. Only administrators and monitoring users see those of other users.",
     columns: COLUMNS,
   }),
   every: EVERY,

@@ -93,6 +93,13 @@ export const show = (v) => (typeof v === "string" ? v : JSON.stringify(v));
 // link is the address of a page: link("queues", vhost, name).
 export const link = (...parts) => `#/${parts.map(encodeURIComponent).join("/")}`;
 
+/**
+ * Lets a name of more than `whole` characters wrap after its separators instead of inside a word.
+ * @param {string} name @param {number} whole
+ */
+export const wrappable = (name, whole = 24) =>
+  name.length > whole ? name.split(/(?<=[._:/])/).flatMap((part) => [part, h("wbr", {})]) : name;
+
 export const anchor = (text, ...parts) => h("a", { href: link(...parts) }, text);
 
 // withTabs puts links to the sibling pages above a page. A tab is [id, title].

@@ -224,12 +224,12 @@ export function browser(ctx, vhost, queue, { stream, held }) {
     out.replaceChildren(messageTable());
     out.firstChild.append(...list.map((m, index) => messageRow(vhost, m, { index, open: list.length === 1 })));
     fill(more);
-    fill(said, `${plural(list.length, "message")} taken from the queue. Browse replaces this list.`);
+    fill(said, `${plural(list.length, "message")} taken from the queue. Browse replaces this list. Its numbers count the taken messages.`);
     tools.hidden = true;
     return `${num(list.length)} taken.`;
   };
   const takeButton = button("Take…", () => formDialog("Take messages", [
-    { name: "count", label: "Messages", type: "number", value: 1, min: 1, max: 1000, required: true, wide: true, hint: "The first ready messages are consumed and shown here. They leave the queue as acknowledged." },
+    { name: "count", label: "Messages", type: "number", value: 1, min: 1, max: 1000, required: true, wide: true, hint: "The first ready messages are consumed and shown here. They leave the queue as acknowledged, so the trash does not keep them. One request takes about 64 MiB at most." },
   ], "Take", take, { kind: "danger" }), "small danger");
   takeButton.title = "Consumes the first ready messages. It is disabled during a search or a selection.";
   tools.append(h("label", { class: "inline" }, all, "Select all shown"), target, buttonRow(Object.entries(DEEDS).filter(([name]) => !held || name !== "replay").map(([name, deed]) =>

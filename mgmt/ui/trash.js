@@ -1,6 +1,6 @@
 // The Trash page: removed messages and deleted objects.
 import { get, messageOf, path } from "./api.js";
-import { OPTIONAL, actionColumn, text } from "./columns.js";
+import { OPTIONAL, VHOST, actionColumn } from "./columns.js";
 import {
   anchor,
   badge,
@@ -16,6 +16,7 @@ import {
   num,
   plural,
   table,
+  wrappable,
 } from "./dom.js";
 import { dialog, form, without } from "./form.js";
 import { fetchFull } from "./messages.js";
@@ -119,8 +120,8 @@ const actions = (step, browsable) =>
 /** @param {Row} e */
 const sourceCell = (e) => [
   e.source_deleted || e.vhost_deleted
-    ? e.name
-    : anchor(e.name, e.type === "exchange" ? "exchanges" : "queues", e.vhost, e.name),
+    ? wrappable(e.name)
+    : anchor(wrappable(e.name), e.type === "exchange" ? "exchanges" : "queues", e.vhost, e.name),
   e.type !== "queue" && [" ", badge(e.type, "Type")],
 ];
 
@@ -191,9 +192,10 @@ export function trash(ctx) {
         /** @satisfies {Column[]} */ ([
           { title: "ID", class: "from-1280", cell: (e) => String(e.id) },
           { title: "Source", class: "source", cell: sourceCell },
-          text("Vhost", "vhost", OPTIONAL),
+          { ...VHOST, ...OPTIONAL },
           {
             title: "Reason",
+            ...OPTIONAL,
             cell: (e) => [
               e.reason,
               e.by && ` by ${e.by}`,

@@ -66,6 +66,30 @@ test("the trash does not break a name while other columns can wrap", async (t) =
   await checkPage(page, "trash-names");
 });
 
+test("long names hide no column, and the trash wraps them between words", async (t) => {
+  const vhost = "production_payments_eu";
+  const name = "order_confirmation_emails_high_priority";
+  await api("PUT", `/vhosts/${vhost}`);
+  await api("DELETE", `${await fillQueue(t, name, ["text"], vhost)}/contents`);
+  await api("DELETE", `${await fillQueue(t, "notifications.push", ["text"], vhost)}/contents`);
+  const brokenWords = (a) =>
+    [...a.childNodes].filter((word) => {
+      const range = document.createRange();
+      range.selectNode(word);
+      return word.textContent && range.getClientRects().length > 1;
+    }).length;
+  for (const list of ["trash", "queues"]) {
+    const page = await open(t, { hash: `#/${list}` });
+    await link(page, name).waitFor();
+    for (const width of [390, 1024, 1366]) {
+      await resize(page, width, `${list}-long-names`);
+      assert.equal(await scrolls(page), false, `${list}, ${width} px`);
+      if (list === "queues") continue; // it fills each line of a name, to keep its rows low
+      for (const shown of [name, "notifications.push"]) assert.equal(await link(page, shown).evaluate(brokenWords), 0, `${shown}, ${width} px`);
+    }
+  }
+});
+
 test("a topic opens with its newest records and its rates", async (t) => {
   const page = await open(t, { hash: "#/topics/%2F/page-views" });
   await page.getByText("10 records, newest first.").waitFor();
