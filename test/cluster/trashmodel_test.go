@@ -27,6 +27,12 @@ const (
 	deniedUser = "shop"
 	// tapQueue is the only queue that is ever bound to that topic.
 	tapQueue = "tap"
+	// headerBytes is the size of the largest header.
+	headerBytes = 8000
+	// recordBytes bounds the size of a record without its header and its body.
+	recordBytes = 1000
+	// alarmMiB is an amount of free space below the disk alarm.
+	alarmMiB = 20
 )
 
 var (
@@ -44,6 +50,8 @@ type modelEntry struct {
 	pending messageIDs // removed, and not restored yet
 	covered bool       // by the Deny
 	erased  bool
+	// unfinished follows a failed restore. The entry can exceed the trash's room for five minutes.
+	unfinished bool
 	// kept is the number of messages in the trash at the last check.
 	kept int
 }
@@ -154,7 +162,7 @@ func (m *lossModel) publishThrough(q modelQueue, exchange, key string) {
 	count := 1 + m.rng.IntN(60)
 	message := amqp.Publishing{Body: make([]byte, pickOne(m.rng, []int{0, 84, 10_000, 100_000}))}
 	if m.rng.IntN(3) == 0 {
-		message.Headers = amqp.Table{"trace": strings.Repeat("h", 8000)}
+		message.Headers = amqp.Table{"trace": strings.Repeat("h", headerBytes)}
 	}
 	m.publishNumbered(q.vhost, exchange, key, m.nextID, count, message)
 	m.note("publish %d messages of %d bytes to %v", count, len(message.Body), q)
@@ -226,6 +234,9 @@ func (m *lossModel) restart() {
 	m.note("kill and restart")
 	m.kill()
 	m.c.start()
+	for _, e := range m.entries {
+		e.unfinished = false
+	}
 	m.checkQueues()
 }
 
@@ -235,16 +246,35 @@ func (m *lossModel) fillDisk() {
 	m.tight = true
 	size, limit := m.c.trashSpace()
 	room := size * int64(m.rng.IntN(5)) / 2
-	free := max(m.freeMiB()-int((limit-room)>>20), 20)
+	free := max(m.freeMiB()-int((limit-room)>>20), alarmMiB)
 	if m.rng.IntN(6) == 0 {
-		free = 20 // below the disk alarm
+		free = alarmMiB
 	}
 	m.setFree(free)
 	m.c.await("the trash gives way", func() bool {
 		size, limit = m.c.trashSpace()
-		return limit < 500<<20 && size <= limit
+		if free > alarmMiB {
+			return limit < 500<<20 && size <= limit+m.unfinishedBytes()
+		}
+		return limit == 0 && size == 0
 	})
 	m.note("fill the disk until %d MiB are free; the trash has %d of %d bytes", free, size, limit)
+}
+
+// unfinishedBytes bounds the disk space of the entries that wait for the repetition of a restore.
+func (m *lossModel) unfinishedBytes() (bytes int64) {
+	for _, listed := range m.trashEntries() {
+		if slices.ContainsFunc(m.entries, func(e *modelEntry) bool { return e.unfinished && e.id == fmt.Sprint(listed.ID) }) {
+			bytes += listed.Bytes + int64(listed.Messages)*(headerBytes+recordBytes)
+		}
+	}
+	return bytes
+}
+
+func (m *lossModel) trashEntries() []ops.TrashEntry {
+	var list ops.Trash
+	apiAt(m.address(m.http)).Get(m.t, "/api/trash?count=10000", &list)
+	return list.Entries
 }
 
 func (m *lossModel) freeDisk() {
@@ -277,9 +307,7 @@ func (m *lossModel) checkQueue(q modelQueue) {
 func (m *lossModel) checkTrash() {
 	m.t.Helper()
 	listed := map[string]int{}
-	var list ops.Trash
-	apiAt(m.address(m.http)).Get(m.t, "/api/trash?count=10000", &list)
-	for _, e := range list.Entries {
+	for _, e := range m.trashEntries() {
 		listed[fmt.Sprint(e.ID)] += e.Messages
 	}
 	for _, e := range m.entries {
@@ -343,6 +371,7 @@ func (m *lossModel) undo(e *modelEntry, user string) {
 		}
 	}
 	e.kept = len(trashed)
+	e.unfinished = r.Code != 0
 	missing := len(e.pending) - len(trashed)
 	switch claimed := reported(restoredCount, output); {
 	case claimed != restored:
