@@ -26,7 +26,7 @@ type crowdHost struct {
 	disk      *vfs.Mem
 	capacity  atomic.Int64 // what other programs leave of the disk
 	syncs     vfs.Gate
-	stallNext atomic.Bool // the next sync waits at syncs
+	stallNext atomic.Bool // the next sync of a segment waits at syncs
 	failure   atomic.Pointer[func(vfs.Op) error]
 	fatal     atomic.Bool
 
@@ -51,7 +51,8 @@ func newCrowdHost(t *testing.T, hasTrash bool, trashBytes int64) *crowdHost {
 func (h *crowdHost) freeSpace() int64 { return h.capacity.Load() - h.disk.Used() }
 
 func (h *crowdHost) checkOperation(op vfs.Op) error {
-	if op.Kind == vfs.OpSync && h.stallNext.Swap(false) {
+	// Other files must not take the stall: the journal prepares a spare file whenever a segment begins.
+	if op.Kind == vfs.OpSync && isSimSegment(op.Name) && h.stallNext.Swap(false) {
 		_ = h.syncs.Check(op) // it only waits
 	}
 	if f := h.failure.Load(); f != nil {
@@ -172,6 +173,7 @@ func (c *crowd) fault() {
 	// The writer waits in this commit, so the work of all clients goes into the next one.
 	appendPadding(c.b)
 	c.settle()
+	c.require(!c.stallNext.Load(), "the journal's writer has not reached the stall")
 	c.syncedUpTo = len(c.sent)
 	c.takeTurns() // no time passes, because synctest's clock stops while a goroutine waits for a mutex
 	c.syncedUpTo = -1
@@ -233,9 +235,13 @@ func (c *crowd) stopCleanly() {
 
 func (h *crowdHost) failSegments(kind vfs.Kind, err error) {
 	h.failure.Store(new(func(op vfs.Op) error {
-		if op.Kind == kind && strings.HasPrefix(op.Name, simJournal) && strings.HasSuffix(op.Name, ".seg") {
+		if op.Kind == kind && isSimSegment(op.Name) {
 			return err
 		}
 		return nil
 	}))
+}
+
+func isSimSegment(name string) bool {
+	return strings.HasPrefix(name, simJournal) && strings.HasSuffix(name, ".seg")
 }

@@ -31,6 +31,9 @@ func TestSimulationOfACrowdedBroker(t *testing.T) {
 
 // The history has each request, delivery and confirm, and the place of each message after each step.
 func TestSimulationOfACrowdedBrokerReplays(t *testing.T) {
+	if raceEnabled {
+		t.Skip("the race detector makes the scheduler random, so no run can be repeated")
+	}
 	seeded.Each(t, 1, 20, func(t *testing.T, seed uint64) {
 		first := runCrowded(t, seed, exactFeatures, map[string]int{})
 		second := runCrowded(t, seed, exactFeatures, map[string]int{})
