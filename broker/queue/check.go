@@ -3,7 +3,6 @@ package queue
 import (
 	"cmp"
 	"fmt"
-	"iter"
 	"slices"
 )
 
@@ -149,12 +148,11 @@ func (l *level) each() func(yield func(*Entry) bool) {
 			l.fifo.each(yield)
 			return
 		}
-		ripe, stop := iter.Pull(l.ripe.each)
-		defer stop()
-		r, more := ripe()
+		// With iter.Pull, the race detector would keep about 7 KiB for each call until the process ends.
+		ripe := slices.Collect(l.ripe.each)
 		for e := range l.fifo.each {
-			for ; more && r.rank() < e.rank(); r, more = ripe() {
-				if !yield(r) {
+			for ; len(ripe) > 0 && ripe[0].rank() < e.rank(); ripe = ripe[1:] {
+				if !yield(ripe[0]) {
 					return
 				}
 			}
@@ -162,7 +160,7 @@ func (l *level) each() func(yield func(*Entry) bool) {
 				return
 			}
 		}
-		for ; more; r, more = ripe() {
+		for _, r := range ripe {
 			if !yield(r) {
 				return
 			}
