@@ -25,7 +25,7 @@ jobs:
     name: ${{ matrix.job }}
     needs: list
     runs-on: ubuntu-latest
-    timeout-minutes: 45
+    timeout-minutes: 120
     strategy:
       fail-fast: false
       matrix:

@@ -156,7 +156,7 @@ func (s step) goTest(root string, tests []test, w io.Writer, flags ...string) *t
 	dirs = slices.Compact(dirs)
 	timeout := "-timeout=20m"
 	if s.race && !s.short || s.repeat {
-		timeout = "-timeout=40m" // with the race detector, package broker takes 17 minutes on two slow cores
+		timeout = "-timeout=100m" // with the race detector, package broker takes about an hour on two slow cores
 	}
 	// "make lint" runs vet.
 	flags = append(flags, "-json", "-vet=off", timeout, fmt.Sprint("-short=", s.short), fmt.Sprint("-parallel=", s.parallel))
