@@ -1,7 +1,7 @@
 # docker build -t firemq .                              the minimal image
 # docker build -t firemq:rabbitmq --target rabbitmq .   the replacement for rabbitmq:4-management
 
-FROM --platform=$BUILDPLATFORM golang:1.26 AS build
+FROM --platform=$BUILDPLATFORM golang:1.27 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

@@ -15,7 +15,7 @@ soak simulate cluster-simulate qualify qualify-mutations kills kafka-kills: expo
 
 # The command lines of firemq rabbitmqctl beside RabbitMQ's own, of which each call starts an Erlang machine; then the
 # tests that RabbitMQ's management tools in Rust come with, which build rabbitmqadmin v2, and a round with that.
-## Check: RabbitMQ's own command-line tools and the suites of its Rust tools (needs Rust 1.94)
+## Check: RabbitMQ's own command-line tools and the suites of its Rust tools
 compat: rabbitmq build
 	FIREMQ_REQUIRE_ORACLE=1 go test -C test ./oracle -count=1 -timeout=30m -run='^TestRabbitmqctl$$' -ctl
 	FIREMQ_BIN=$(CURDIR)/firemq go test -C test ./compat -count=1 -timeout=2h -run='^TestCrates$$' -crates
@@ -81,8 +81,8 @@ link-outages: test-binary rabbitmq
 kills: test-binary
 	FIREMQ_BIN=$(TEST_BIN) go test -C test ./crash -count=1 -timeout=0 -v -run='^TestKill$$' -kills=$(KILLS)
 
-# Runs every fuzz target for FUZZTIME. That is a number of inputs: before Go 1.27 a target that a time ends may fail with
-# "context deadline exceeded" (go.dev/issue/75804). By default one would spend up to a minute on making one input smaller.
+# Runs every fuzz target for FUZZTIME. That is a number of inputs or a duration.
+# By default, a target would spend up to a minute on minimising one input.
 ## Campaign: Every fuzz target, for FUZZTIME
 fuzz:
 	@set -e; git grep --untracked -hE -o '^func Fuzz[A-Za-z0-9_]+' -- '*_test.go' >/dev/null || { echo "no fuzz targets"; exit 1; }; \

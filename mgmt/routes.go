@@ -480,8 +480,17 @@ func crossSite(r *request) bool {
 		return false
 	}
 	u, err := url.Parse(string(origin))
-	// The header, not the URL's host: a path that begins with two slashes may name one.
-	return err != nil || !strings.EqualFold(u.Host, string(r.Request.Header.Host()))
+	return err != nil || !strings.EqualFold(u.Host, sentHost(r))
+}
+
+// sentHost returns the Host header as it was sent. fasthttp prefers a host in the request's target.
+func sentHost(r *request) string {
+	for line := range strings.Lines(string(r.Request.Header.RawHeaders())) {
+		if name, value, _ := strings.Cut(line, ":"); strings.EqualFold(name, "Host") {
+			return strings.TrimSpace(value)
+		}
+	}
+	return ""
 }
 
 // acceptsJSON reads an Accept header; none accepts everything.

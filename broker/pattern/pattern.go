@@ -9,7 +9,7 @@ import (
 	"regexp/syntax"
 	"time"
 
-	"github.com/dlclark/regexp2"
+	"github.com/dlclark/regexp2/v2"
 )
 
 // attemptTimeout limits one attempt of the backtracking engine. An ordinary match takes microseconds.
@@ -62,7 +62,8 @@ func Compile(expr string) (*Regexp, error) {
 		}
 		return nil, invalid
 	}
-	re, err := regexp2.Compile(translated, regexp2.RE2)
+	// The time limit bounds the stack. The library's own bound would refuse long MQTT topics.
+	re, err := regexp2.Compile(translated, regexp2.RE2, regexp2.OptionMaxBacktrackingStackSize(-1))
 	if err != nil {
 		return nil, &Error{Reason: err.Error()}
 	}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"regexp"
 	"regexp/syntax"
-	"slices"
 	"strings"
 	"sync"
 	"unicode"
@@ -26,7 +25,7 @@ const escapeToken = `\\Q.*?(?:\\E|$)|\\[pPxgk]\{[^}]*\}|\\k<\w+>|\\x[[:xdigit:]]
 var tokens = sync.OnceValue(func() (t struct{ outside, inside, quantifier *regexp.Regexp }) {
 	t.outside = regexp.MustCompile(`(?s)^(?:` + escapeToken + `|\[\^?\]?|\(\?#[^)]*\)|\(\?(?:<?[=!]|[:>])?|.)`)
 	t.inside = regexp.MustCompile(`(?s)^(?:` + escapeToken + `|\[:\^?[a-z]+:\]|.)`)
-	t.quantifier = regexp.MustCompile(`^([*+?]|\{\d+(?:,\d*)?\})[+?]?`)
+	t.quantifier = regexp.MustCompile(`^(?:[*+?]|\{\d+(?:,\d*)?\})[+?]?`)
 	return t
 })
 
@@ -36,35 +35,39 @@ var escapes = map[string]string{
 	`\N`: `[^\n]`, `\R`: `(?>\r\n|[\n-\r])`, `\K`: `(?:)`,
 }
 
-// translate rewrites PCRE syntax for regexp2, which has no possessive quantifiers and no \Q...\E,
-// and which would take an unknown escape for a literal.
+// wordCharacter includes the letters of all scripts, for which stored permissions were written.
+// The word boundaries of regexp2 know only ASCII.
+const wordCharacter = `[\p{L}\p{Mn}\p{Nd}\p{Pc}\x{200c}\x{200d}]`
+
+// boundaries replace the escapes for word boundaries, outside a character class.
+var boundaries = map[string]string{
+	`\b`: fmt.Sprintf(`(?:(?<=%[1]s)(?!%[1]s)|(?<!%[1]s)(?=%[1]s))`, wordCharacter),
+	`\B`: fmt.Sprintf(`(?:(?<=%[1]s)(?=%[1]s)|(?<!%[1]s)(?!%[1]s))`, wordCharacter),
+}
+
+// translate rewrites PCRE syntax for regexp2, and finds errors with PCRE's texts and positions.
+// regexp2 would take an unknown escape for a literal.
 func translate(expr string) (string, *Error) {
 	var (
-		out     []byte
-		groups  []int // offsets in out of the open groups
-		atom    = -1  // offset in out of the item that a quantifier would repeat
-		inClass bool
+		out        []byte
+		depth      int  // the number of open groups
+		repeatable bool // a quantifier may follow
+		inClass    bool
 	)
 	fail := func(code syntax.ErrorCode, at int) (string, *Error) { return "", &Error{Reason: reasons[code], At: at} }
 	emit := func(s string) {
-		if !inClass {
-			atom = len(out)
-		}
 		out = append(out, s...)
+		repeatable = true
 	}
 	for at, token := 0, ""; at < len(expr); at += len(token) {
 		if inClass {
 			token = tokens().inside.FindString(expr[at:])
-		} else if q := tokens().quantifier.FindStringSubmatch(expr[at:]); q != nil {
-			if atom < 0 {
+		} else if token = tokens().quantifier.FindString(expr[at:]); token != "" {
+			if !repeatable {
 				return fail(syntax.ErrMissingRepeatArgument, at)
 			}
-			if token = q[0]; token == q[1]+"+" {
-				out = append(slices.Insert(out, atom, []byte("(?>")...), q[1]+")"...)
-			} else {
-				out = append(out, token...)
-			}
-			atom = -1
+			out = append(out, token...)
+			repeatable = false
 			continue
 		} else {
 			token = tokens().outside.FindString(expr[at:])
@@ -92,16 +95,18 @@ func translate(expr string) (string, *Error) {
 			emit(token)
 			inClass = true
 		case token[0] == '(':
-			groups = append(groups, len(out))
-			out, atom = append(out, token...), -1
+			out = append(out, token...)
+			repeatable = false
+			depth++
 		case token == ")":
-			last := len(groups) - 1
-			if last < 0 {
+			if depth == 0 {
 				return fail(syntax.ErrUnexpectedParen, at)
 			}
-			out, atom, groups = append(out, ')'), groups[last], groups[:last]
+			emit(token)
+			depth--
 		case token == "|":
-			out, atom = append(out, '|'), -1
+			out = append(out, '|')
+			repeatable = false
 		default:
 			emit(token)
 		}
@@ -109,7 +114,7 @@ func translate(expr string) (string, *Error) {
 	switch {
 	case inClass:
 		return fail(syntax.ErrMissingBracket, len(expr))
-	case len(groups) > 0:
+	case depth > 0:
 		return fail(syntax.ErrMissingParen, len(expr))
 	}
 	return string(out), nil
@@ -118,6 +123,9 @@ func translate(expr string) (string, *Error) {
 func translateEscape(token string, inClass bool) (string, bool) {
 	if s, ok := escapes[token]; ok {
 		return s, !inClass
+	}
+	if s, ok := boundaries[token]; ok && !inClass {
+		return s, true
 	}
 	switch c := token[1]; {
 	case c == 'g' || c == 'k':

@@ -20,6 +20,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"github.com/firemq/firemq/broker"
 	"github.com/firemq/firemq/broker/auth"
@@ -155,7 +156,11 @@ func showValue(b []byte, v table.Value) []byte {
 		}
 		return append(b, ']')
 	}
-	j, err := json.Marshal(table.Table{{Name: "v", Value: v}}.Map()["v"])
+	value := table.Table{{Name: "v", Value: v}}.Map()["v"]
+	if s, ok := value.(string); ok && !utf8.ValidString(s) {
+		return strconv.AppendQuote(b, s) // JSON would hide the bytes
+	}
+	j, err := json.Marshal(value)
 	if err != nil {
 		panic(err)
 	}

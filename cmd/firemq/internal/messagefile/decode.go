@@ -48,6 +48,9 @@ func decode(object []byte) (*Message, error) {
 
 // explain replaces the errors of encoding/json that name Go's types.
 func explain(err error) error {
+	if e, ok := errors.AsType[base64.CorruptInputError](err); ok {
+		return fmt.Errorf("body_base64: %w; put plain text in body instead", e)
+	}
 	if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 		wanted := map[string]string{
 			"string": "a string in quotes", "slice": "a string in base64", "bool": "true or false",
@@ -55,9 +58,6 @@ func explain(err error) error {
 			"map": "an object", "struct": "an object",
 		}
 		return fmt.Errorf("%s must be %s", strings.TrimPrefix(e.Field, "record."), wanted[e.Type.Kind().String()])
-	}
-	if _, ok := errors.AsType[base64.CorruptInputError](err); ok {
-		return fmt.Errorf("body_base64: %w; put plain text in body instead", err)
 	}
 	if name, ok := strings.CutPrefix(err.Error(), "json: unknown field "); ok {
 		return fmt.Errorf("unknown field %.60s; %s", name, fieldFix(strings.Trim(name, `"`)))
