@@ -48,9 +48,9 @@ test-more-clients:
 more-clients-deps: clients-deps $(JAVA) $(call npm,test/compat/node test/stream/node) amqp-tools rabbitmq nats
 more-clients-deps: .cache/cargo/.installed .cache/java-jms/.installed .cache/python-stream/.installed
 
-## Check: The Rust, C, Ruby and Dart SDKs, zstd in Node.js 22, the SDKs' packages and the examples
+## Check: The Rust, C, Ruby and Dart SDKs, the SDKs' packages and the examples
 test-more-sdks:
-more-sdks-deps: sdks-deps examples-deps .cache/node/.installed
+more-sdks-deps: sdks-deps examples-deps
 
 ## Check: All package tests at full size and the oracle, with the race detector
 test-more-race:

@@ -4,7 +4,6 @@ import (
 	"context"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -23,12 +22,12 @@ func compiledTypeScript(t *testing.T, folder, file string) string {
 }
 
 // nodeTests runs a file of sdk/ts/test, and requires that it skips nothing.
-func nodeTests(t *testing.T, node, file string, args ...string) {
+func nodeTests(t *testing.T, file string, args ...string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), suiteLimit)
 	defer cancel()
 	args = append([]string{"--test-reporter=tap", compiledTypeScript(t, "test", file)}, args...)
-	out, err := exec.CommandContext(ctx, node, args...).CombinedOutput()
+	out, err := exec.CommandContext(ctx, "node", args...).CombinedOutput()
 	if err != nil || !strings.Contains(string(out), "# skipped 0\n") {
 		t.Errorf("%s: %v\n%s", file, err, out)
 	}
@@ -37,25 +36,12 @@ func nodeTests(t *testing.T, node, file string, args ...string) {
 func TestTypeScript(t *testing.T) {
 	t.Parallel()
 	driver := typeScript(t, "node.js")
-	overAllTransports(t, func(t *testing.T, transports string) { suiteWithoutZstd(t, driver, transports) })
+	overAllTransports(t, func(t *testing.T, transports string) { suite(t, driver, transports) })
 }
 
 func TestTypeScriptWithBroker(t *testing.T) {
 	t.Parallel()
-	nodeTests(t, "node", "broker.js", brokertest.Shared(t).FireURL)
-}
-
-// The other tests use the oldest supported Node.js, which has no zstd.
-func TestInteropTypeScriptZstd(t *testing.T) {
-	t.Parallel()
-	node := filepath.Join(filepath.Dir(brokertest.Need(t, ".cache", "node", ".installed")), "bin", "node")
-	nodeTests(t, node, "zstd.js")
-	_, list := run(t, nil, "--list")
-	var only []string
-	for _, name := range regexp.MustCompile(`(?m)^zstd-\S+`).FindAllString(list, -1) {
-		only = append(only, "--only", name)
-	}
-	runScenarios(t, `exec "`+node+`" "`+compiledTypeScript(t, "conformance", "node.js")+`"`, "fire,wss", "", only...)
+	nodeTests(t, "broker.js", brokertest.Shared(t).FireURL)
 }
 
 // In a page of a headless browser.

@@ -176,7 +176,7 @@ export class Client {
 
   private constructor(dial: Dial, addresses: readonly Address[], options: ConnectOptions, zstd: Compress | undefined) {
     if (addresses[0]!.compression === "zstd") {
-      if (zstd === undefined) throw new InvalidError("zstd compression is unavailable in browsers and before Node.js 22.15; use a later Node.js, or remove the option");
+      if (zstd === undefined) throw new InvalidError("zstd compression is unavailable in browsers; remove the option");
       this.#compress = zstd;
     }
     this.#dial = dial;

@@ -6,7 +6,7 @@ const choices = { auth: ["plain", "scram", "scram-sha-256", "scram-sha-512"], co
 export interface LoginOptions {
   /** SCRAM does not send the password, and verifies the broker. Default: the URL's parameter, or "plain". */
   auth?: (typeof choices.auth)[number] | undefined;
-  /** "zstd" needs Node.js 22.15 or later. Default: the URL's parameter, or "none". */
+  /** "zstd" is unavailable in browsers. Default: the URL's parameter, or "none". */
   compression?: (typeof choices.compression)[number] | undefined;
 }
 

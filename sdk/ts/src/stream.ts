@@ -32,7 +32,7 @@ export class StreamTransport implements Transport {
       receiver.opened();
     });
     // Not as a Buffer, whose slice is no copy.
-    socket.on("data", (chunk) => receiver.received(new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.byteLength)));
+    socket.on("data", (chunk: Buffer) => receiver.received(new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.byteLength)));
     socket.on("drain", () => receiver.drained());
     socket.on("error", (e) => {
       failure = e;

@@ -2,19 +2,12 @@
 // node:zlib are asynchronous, so uncompressed frames share their queues to keep the order.
 import type { Transform } from "node:stream";
 import { setImmediate } from "node:timers/promises";
-import nodeZlib from "node:zlib";
+import zlib from "node:zlib";
 
 import { Deque } from "./deque.js";
 import { appendFrame, decodeFrame, Op, ProtocolError, Splitter } from "./frames.js";
 import { Writer } from "./msgpack.js";
 import { type Compress, type CompressedTransport, type FrameReceiver, highWater, type Transport } from "./transport.js";
-
-// The package compiles against the types of Node.js 20, which lack these.
-const zlib = nodeZlib as unknown as {
-  createZstdCompress(options: object): Transform;
-  createZstdDecompress(options: object): Transform;
-  constants: Record<"ZSTD_e_flush" | "ZSTD_c_windowLog" | "ZSTD_d_windowLogMax", number>;
-};
 
 const windowLog = 16;
 const limit = 65_536; // bytes of a compressed frame, and of its expansion
@@ -22,8 +15,7 @@ const batchSize = 64_512; // leaves room for incompressible input
 const minInput = 48; // fewer bytes, such as a single ack, gain less than the framing costs
 const neverCompressed = new Set<number>([Op.hello, Op.auth, Op.update_secret, Op.compressed]);
 
-/** Undefined before Node.js 22.15. */
-export const zstd: Compress | undefined = "createZstdCompress" in nodeZlib ? (...args) => new ZstdTransport(...args) : undefined;
+export const zstd: Compress = (...args) => new ZstdTransport(...args);
 
 /** One direction. It converts one input at a time, and stops as soon as the output exceeds the limit. */
 class Codec {

@@ -96,7 +96,7 @@ export class Peer {
     splitter.limit = 1 << 24;
     let preface = 4;
     socket.on("error", () => {});
-    socket.on("data", (chunk) => {
+    socket.on("data", (chunk: Buffer) => {
       const bytes = new Uint8Array(chunk);
       const skip = Math.min(preface, bytes.length);
       preface -= skip;

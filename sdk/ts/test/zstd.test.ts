@@ -1,4 +1,3 @@
-// These tests need Node.js 22.15, so test/conformance runs them: node dist/test/zstd.js
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { readFileSync } from "node:fs";
@@ -33,7 +32,7 @@ function frame(op: OpName, fields: object, payload?: Uint8Array): Uint8Array {
 function expand(input: Uint8Array, inner = socket): Promise<Uint8Array[]> {
   return new Promise((resolve, failed) => {
     const frames: Uint8Array[] = [];
-    const transport = zstd!(inner, { frame: (f) => frames.push(f.slice()), drained: ignore, failed }, maxDelivery);
+    const transport = zstd(inner, { frame: (f) => frames.push(f.slice()), drained: ignore, failed }, maxDelivery);
     for (const f of split(input)) transport.receive(f);
     transport.afterInput(() => resolve(frames));
   });
@@ -43,7 +42,7 @@ function compress(frames: Uint8Array[]): Promise<Uint8Array> {
   return new Promise((resolve, failed) => {
     const sent: Uint8Array[] = [];
     const inner: Transport = { ...socket, write: (f) => sent.push(Buffer.from(f)), end: () => resolve(Buffer.concat(sent)) };
-    const transport = zstd!(inner, { frame: ignore, drained: ignore, failed }, maxDelivery);
+    const transport = zstd(inner, { frame: ignore, drained: ignore, failed }, maxDelivery);
     for (const f of frames) transport.write(f);
     assert.equal(transport.buffered, Buffer.concat(frames).length);
     transport.end();
