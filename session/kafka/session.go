@@ -240,26 +240,6 @@ func (s *Session) malformed() {
 	s.fail(fmt.Sprintf("malformed request with API key %d and version %d", s.request.Key, s.request.Version))
 }
 
-// response is the part of kmsg.Response that is needed. Its other methods would link more code.
-type response interface {
-	SetVersion(int16)
-	IsFlexible() bool
-	AppendTo([]byte) []byte
-}
-
-// appendResponse appends the whole frame that answers a request.
-func appendResponse(dst []byte, to *wire.Request, r response) []byte {
-	start := len(dst)
-	r.SetVersion(to.Version)
-	dst = binary.BigEndian.AppendUint32(append(dst, 0, 0, 0, 0), uint32(to.CorrelationID))
-	if r.IsFlexible() && kmsg.Key(to.Key) != kmsg.ApiVersions { // its header must suit every client
-		dst = append(dst, 0) // no tagged fields
-	}
-	dst = r.AppendTo(dst)
-	binary.BigEndian.PutUint32(dst[start:], uint32(len(dst)-start-4))
-	return dst
-}
-
 // respond answers the current request once the changes that the connection has made are on disk.
 func (s *Session) respond(r response) {
 	frame := appendResponse(s.scratch, &s.request, r)
