@@ -135,6 +135,7 @@ func TestImportRefused(t *testing.T) {
 
 	for document, want := range map[string]string{
 		"{":                          "import.json was not imported: line 1, column 2: unexpected end of file; correct it",
+		"{\"users\": “x”}":           "import.json was not imported: line 1, column 11: invalid character",
 		"[1]":                        "import.json was not imported: line 1, column 1: expected a JSON object",
 		"{\"users\": [],\n \"é\" 1}": "import.json was not imported: line 2, column 6: invalid character '1' after object key",
 	} {

@@ -36,7 +36,8 @@ func Document(p []byte) (map[string]any, error) {
 	if e, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(p, new(json.RawMessage))); ok {
 		at, cause = len(p), "unexpected end of file"
 		if e.Error() != endsEarly {
-			at, cause = int(e.Offset)-1, e.Error() // the offset is behind the byte that does not fit
+			_, size := utf8.DecodeLastRune(p[:e.Offset]) // the offset is behind the invalid character
+			at, cause = int(e.Offset)-size, e.Error()
 		}
 	}
 	line := p[bytes.LastIndexByte(p[:at], '\n')+1 : at]

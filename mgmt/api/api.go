@@ -75,7 +75,8 @@ func (s Stats) Rate(name string) float64 {
 
 func (s *Stats) UnmarshalJSON(p []byte) error {
 	var m map[string]json.RawMessage
-	if err := json.Unmarshal(p, &m); err != nil {
+	// RabbitMQ writes [] for some empty objects.
+	if err := json.Unmarshal(p, &m); err != nil && string(p) != "[]" {
 		return err
 	}
 	*s = nil
