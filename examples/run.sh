@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs every example against a broker on localhost, or the one at AMQP_URL and FIREMQ_URL.
-# Needs Python 3.11, Node.js 20, Go, Rust, a C compiler, Ruby and micromamba; installs the clients into .cache/ and node_modules folders.
+# Needs Python 3.15, Node.js 26, Go, Rust, a C compiler, Ruby and micromamba; installs the clients into .cache/ and node_modules folders.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 make --silent examples-deps

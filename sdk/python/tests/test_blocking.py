@@ -79,7 +79,7 @@ def test_call_timeout(proxy, queue):
 
 def run(url, queue, script):
     start = f"import firemq, os, signal\nurl, queue = {url!r}, {queue!r}\nc = firemq.connect(url)\n"
-    flags = ["-W", "ignore:This process"]  # Python 3.12 warns about any fork with threads
+    flags = ["-W", "ignore:This process"]  # Python warns about any fork with threads
     command = [sys.executable, *flags, "-c", start + textwrap.dedent(script)]
     result = subprocess.run(command, capture_output=True, text=True, timeout=60)
     assert (result.returncode, result.stderr) == (0, "")

@@ -62,7 +62,6 @@ def test_invalid_options(broker, url, monkeypatch):
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     with pytest.raises(firemq.InvalidError, match="cannot use SCRAM"):
         firemq.connect(f"fires://{broker['fires']}?auth=scram", tls=tls, certificate_login=True)
-    for package in "backports", "compression":
-        monkeypatch.setitem(sys.modules, package, None)
-    with pytest.raises(firemq.InvalidError, match=r"firemq\[zstd\]"):
+    monkeypatch.setitem(sys.modules, "compression", None)
+    with pytest.raises(firemq.InvalidError, match=r"built with libzstd"):
         firemq.connect(url, compression="zstd")

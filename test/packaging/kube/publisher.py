@@ -31,7 +31,7 @@ class Publisher:
         self.stopping = threading.Event()
         self.thread = threading.Thread(target=self.run, daemon=True)
 
-    def __enter__(self) -> "Publisher":
+    def __enter__(self) -> Publisher:
         with connect(self.cluster.pod(0).address, self.user) as connection:
             # Declared only once, so that the loss of the queue stops all confirms.
             arguments = {"x-queue-type": "quorum"}

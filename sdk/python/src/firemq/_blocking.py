@@ -11,7 +11,7 @@ from collections.abc import Callable, Coroutine, Iterable
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import suppress
 from queue import SimpleQueue
-from typing import Any, Concatenate, ParamSpec, Self, TypeAlias, TypeVar, Unpack
+from typing import Any, Concatenate, Self, Unpack
 
 from ._client import AsyncClient, BaseClient
 from ._errors import ClosedError, InvalidError, TimeoutError
@@ -22,10 +22,7 @@ from ._session import Session, log
 from ._subscription import AsyncSubscription
 from ._values import check_int
 
-P = ParamSpec("P")
-T = TypeVar("T")
-D = TypeVar("D", bound=Delivery | None)
-_Job: TypeAlias = Callable[[], Coroutine[Any, Any, T]]
+type _Job[T] = Callable[[], Coroutine[Any, Any, T]]
 
 
 class _Runner:
@@ -49,14 +46,14 @@ class _Runner:
                 self._thread.start()
             return self._loop
 
-    def submit(self, job: _Job[T], timeout: float | None = None) -> Future[T]:
+    def submit[T](self, job: _Job[T], timeout: float | None = None) -> Future[T]:
         return asyncio.run_coroutine_threadsafe(_limited(job, timeout), self._running_loop())
 
     def check_may_block(self) -> None:
         if threading.current_thread() is self._thread:
             raise InvalidError("a blocking call in a future's callback would deadlock")
 
-    def run(
+    def run[T](
         self, job: _Job[T], timeout: float | None = None, undo: Callable[[T], None] | None = None
     ) -> T:
         """undo receives a result that the caller missed, for example by KeyboardInterrupt."""
@@ -85,7 +82,7 @@ class _Runner:
             raise
 
 
-async def _limited(job: _Job[T], timeout: float | None) -> T:
+async def _limited[T](job: _Job[T], timeout: float | None) -> T:
     if timeout is None:
         return await job()
     try:
@@ -105,7 +102,7 @@ def connect(
     *,
     call_timeout: float | None = None,
     **options: Unpack[ConnectOptions],
-) -> "Client":
+) -> Client:
     """Connect to the first reachable host of a URL such as fire://user:password@a,b:5683/vhost.
 
     call_timeout limits the wait for each response or confirm, in seconds.
@@ -140,21 +137,21 @@ def _defer(executor: ThreadPoolExecutor, callback: Callable[..., object], *args:
         executor.submit(invoke)
 
 
-def _blocking(
+def _blocking[**P, T](
     method: Callable[Concatenate[AsyncClient, P], Coroutine[Any, Any, T]],
-) -> Callable[Concatenate["Client", P], T]:
+) -> Callable[Concatenate[Client, P], T]:
     @functools.wraps(method)
-    def call(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> T:
+    def call(self: Client, /, *args: P.args, **kwargs: P.kwargs) -> T:
         return self._run(lambda: method(self._async, *args, **kwargs), self._call_timeout)
 
     return call
 
 
-def _blocking_subscription(
-    method: Callable[Concatenate["Client", P], AsyncSubscription],
-) -> Callable[Concatenate["Client", P], "Subscription"]:
+def _blocking_subscription[**P](
+    method: Callable[Concatenate[Client, P], AsyncSubscription],
+) -> Callable[Concatenate[Client, P], Subscription]:
     @functools.wraps(method)
-    def call(self: "Client", /, *args: P.args, **kwargs: P.kwargs) -> "Subscription":
+    def call(self: Client, /, *args: P.args, **kwargs: P.kwargs) -> Subscription:
         return Subscription(self, method(self, *args, **kwargs))
 
     return call
@@ -232,7 +229,7 @@ class Client(BaseClient):
     def __exit__(self, *exc_info: object) -> None:
         self.close()
 
-    def _run(self, job: _Job[T], timeout: float | None = None) -> T:
+    def _run[T](self, job: _Job[T], timeout: float | None = None) -> T:
         self._session.check_process()
         return _runner.run(job, timeout)
 
@@ -297,7 +294,7 @@ class Subscription:
         """Unsubscribe without waiting. It is safe in a signal handler and from any thread."""
         self._async.stop()
 
-    def _take(self, job: _Job[D]) -> D:
+    def _take[D: Delivery | None](self, job: _Job[D]) -> D:
         self._client._session.check_process()
         return _runner.run(job, undo=self._async._consumer.put_back)
 

@@ -19,7 +19,7 @@ from ._values import Table, check_int, check_name, copy_table
 
 async def connect_async(
     url: str = "fire://localhost", **options: Unpack[ConnectOptions]
-) -> "AsyncClient":
+) -> AsyncClient:
     """Connect to the first reachable host of a URL such as fire://user:password@a,b:5683/vhost."""
     session = Session(url, Settings(**options))
     await session.open()

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import TypeAlias
 
 from ._errors import ClosedError, FireError, FullError, ServerError
 from ._frames import MAX_DELIVERY, Frame, Header, Op, ProtocolError, decode, encode
@@ -18,10 +17,10 @@ _HIGH_WATER = 256 << 10  # queued bytes at which publishes wait, so that acks ca
 _MAX_HELD = 10_000  # tags that fit in a header
 _CLOSE_TIMEOUT = 5.0
 
-OnReply: TypeAlias = Callable[[Frame], object]
+type OnReply = Callable[[Frame], object]
 # A ClosedError means that the connection ended first. Errors are results rather than exceptions,
 # so that an abandoned request does not log a warning.
-Reply: TypeAlias = asyncio.Future[Frame | FireError]
+type Reply = asyncio.Future[Frame | FireError]
 
 
 class Connection:

@@ -3,13 +3,13 @@
 import struct
 from collections.abc import Iterator
 from enum import IntEnum
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 import msgpack
 
 from ._errors import InvalidError
 
-Header: TypeAlias = dict[str, Any]
+type Header = dict[str, Any]
 
 HANDSHAKE_FRAME_LIMIT = 65_536
 MAX_HEADER = 131_072

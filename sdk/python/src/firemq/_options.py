@@ -4,15 +4,16 @@ import inspect
 import ssl
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Literal, TypeAlias, TypedDict, get_args
+from typing import Literal, TypedDict, get_args
 
 from ._errors import FireError, InvalidError
 from ._values import check_int
 
 CALLBACKS = ("on_error", "on_flow", "on_disconnect", "on_reconnect")
 
-Auth: TypeAlias = Literal["plain", "scram", "scram-sha-256", "scram-sha-512"]
-Codec: TypeAlias = Literal["none", "zstd"]
+# Not type statements, which get_args does not unwrap.
+Auth = Literal["plain", "scram", "scram-sha-256", "scram-sha-512"]
+Codec = Literal["none", "zstd"]
 
 
 def check_choices(auth: str | None, compression: str | None) -> None:

@@ -4,7 +4,6 @@ import asyncio
 from collections import OrderedDict, deque
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Generic, TypeVar
 
 from ._connection import Connection
 from ._errors import FireError, FullError, InvalidError, NackedError, UnroutableError
@@ -14,7 +13,6 @@ from ._options import Settings
 from ._topology import Topology
 from ._values import check_int
 
-F = TypeVar("F")
 _MAX_PERMITTED = 128 << 10  # the largest frame, with its length, that a pause can permit
 
 
@@ -142,7 +140,7 @@ class Publisher:
             publish.future.set_result(None)
 
 
-class Window(Generic[F]):
+class Window[F]:
     """The futures of one publish_all call, kept within the client's limits."""
 
     def __init__(self, size: int, settings: Settings) -> None:

@@ -39,7 +39,7 @@ class _Step:
 
 
 class Recovery:
-    def __init__(self, session: "Session", connection: Connection, policy: Reconnect) -> None:
+    def __init__(self, session: Session, connection: Connection, policy: Reconnect) -> None:
         self._session = session
         self._topology = session.topology
         self._connection = connection

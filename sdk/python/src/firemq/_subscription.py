@@ -42,7 +42,7 @@ def encode_offset(offset: Offset | None) -> Value:
 class Consumer:
     """The session's state for one subscription."""
 
-    def __init__(self, session: "Session", queue: QueueRecord, request: Header) -> None:
+    def __init__(self, session: Session, queue: QueueRecord, request: Header) -> None:
         self.id: int = request["sub"]
         self.no_ack: bool = request["no_ack"]
         self.prefetch: int = request["credit"]
@@ -115,7 +115,7 @@ class AsyncSubscription:
     unsubscribes. Several tasks may share a subscription; each message goes to one of them.
     """
 
-    def __init__(self, session: "Session", consumer: Consumer) -> None:
+    def __init__(self, session: Session, consumer: Consumer) -> None:
         self._session = session
         self._consumer = consumer
         self._yielded_at = self._received_at = 0.0

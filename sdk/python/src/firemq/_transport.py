@@ -101,7 +101,7 @@ class _Socket:
 
 
 class _WebSocket:
-    def __init__(self, socket: "ClientConnection", progress: asyncio.Event) -> None:
+    def __init__(self, socket: ClientConnection, progress: asyncio.Event) -> None:
         self._socket = socket
         self._progress = progress
         self._limit = HANDSHAKE_FRAME_LIMIT

@@ -1,7 +1,6 @@
 """Compression: one Zstandard stream for each direction of a connection."""
 
 import itertools
-import sys
 from collections.abc import Iterable, Iterator
 
 from ._errors import InvalidError
@@ -24,14 +23,11 @@ class Compression:
 
     def __init__(self) -> None:
         try:
-            if sys.version_info >= (3, 14):
-                from compression import zstd
-            else:
-                from backports import zstd
+            from compression import zstd  # an optional module of CPython
         except ImportError as error:
             raise InvalidError(
-                "zstd compression needs the module compression.zstd of Python 3.14; on earlier "
-                "versions install backports.zstd (the extra firemq[zstd]), or remove the option"
+                "zstd compression needs the module compression.zstd, which this build of Python "
+                "lacks; use a Python that was built with libzstd, or remove the option"
             ) from error
         self.started = False
         self._encoder = zstd.ZstdCompressor(
