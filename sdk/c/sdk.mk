@@ -6,8 +6,10 @@ C_SDK_RELEASE = .cache/c-release/.installed
 C_CRATE       = sdk/c/Cargo.toml $(wildcard sdk/c/src/*.rs sdk/c/bench/*.rs)
 C_PACKAGE     = sdk/c/install.sh sdk/c/include/firemq.h $(wildcard sdk/c/*.in)
 C_EXAMPLES    = $(patsubst examples/c/%.c,.cache/c/bin/%,$(wildcard examples/c/*.c))
-C_FLAGS       = -std=c11 -D_POSIX_C_SOURCE=200809L -O2 -g -Wall -Wextra -Wpedantic -Wshadow -Wconversion -Werror
-CBINDGEN      = cbindgen --quiet --config sdk/c/cbindgen.toml sdk/c/src/lib.rs
+C_WARNINGS    = -Wall -Wextra -Wpedantic -Wshadow -Wconversion -Werror
+C_FLAGS       = -std=c23 -D_POSIX_C_SOURCE=200809L -O2 -g $(C_WARNINGS)
+CBINDGEN      = cbindgen --quiet --config sdk/c/cbindgen.toml .cache/cbindgen/lib.rs
+CBINDGEN_SRC  = $(patsubst sdk/c/src/%,.cache/cbindgen/%,$(wildcard sdk/c/src/*.rs))
 
 .PHONY: c-deps c-tools jansson c-header c-lint c-lint-deps bench-c
 
@@ -20,7 +22,6 @@ c-deps: c-tools $(C_EXAMPLES) .cache/c/bin/driver .cache/c/bin/test
 
 c-tools:
 	@$(call debian,valgrind,valgrind)
-	@$(call debian,cmake,cmake)
 	@$(call debian,pkg-config,pkg-config)
 
 # The JSON library of the conformance driver.
@@ -59,17 +60,24 @@ bench-c: .cache/c-release/bin/bench test-binary
 	cargo build --quiet --release --locked --example baseline --manifest-path sdk/c/Cargo.toml --target-dir .cache/cargo
 	FIREMQ_BIN=$(TEST_BIN) go test -C test ./conformance -run='^$$' -bench='^BenchmarkC$$' -benchtime=1x
 
+# Debian's cbindgen 0.24 does not recognise the attribute syntax that edition 2024 requires.
+.cache/cbindgen/%.rs: sdk/c/src/%.rs
+	@mkdir -p $(@D) && sed 's/#\[unsafe(no_mangle)\]/#[no_mangle]/' $< >$@
+
 ## Build: Regenerate firemq.h after a change of the C API
-c-header: c-lint-deps
+c-header: c-lint-deps $(CBINDGEN_SRC)
 	$(CBINDGEN) --output sdk/c/include/firemq.h
 
 c-lint-deps: jansson
 	@$(call debian,cbindgen,cbindgen)
 	@$(call debian,cppcheck,cppcheck)
 
-# .ci/lint/run runs clippy.
-c-lint: c-lint-deps
+# .ci/lint/run runs clippy. Applications include the header from older C, and from C++.
+c-lint: c-lint-deps $(CBINDGEN_SRC)
 	cargo fmt --check --manifest-path sdk/c/Cargo.toml
 	@$(CBINDGEN) | diff -u sdk/c/include/firemq.h - || { echo "firemq.h is out of date: run make c-header"; exit 1; }
 	$(CC) $(C_FLAGS) -fsyntax-only -Isdk/c/include sdk/c/*/*.c examples/c/*.c
+	$(CC) -std=c11 $(C_WARNINGS) -fsyntax-only -include sdk/c/include/firemq.h -x c /dev/null
+	$(CXX) -std=c++11 $(C_WARNINGS) -fsyntax-only -include sdk/c/include/firemq.h -x c++ /dev/null
+	$(CXX) -std=c++23 $(C_WARNINGS) -fsyntax-only -include sdk/c/include/firemq.h -x c++ /dev/null
 	cppcheck --quiet --error-exitcode=1 --enable=warning,style,performance,portability -Isdk/c/include sdk/c/*/*.c examples/c/*.c
