@@ -69,9 +69,10 @@ func TestPackageCrate(t *testing.T) {
 
 	// The SDK's lock file, profile and features let Cargo reuse the compiled dependencies.
 	p.copyFromRepository("sdk/rust/Cargo.lock")
-	p.write("Cargo.toml", `package = { name = "firemq-readme", edition = "2021" }
+	p.write("Cargo.toml", `package = { name = "firemq-readme", edition = "2024", rust-version = "1.100" }
 bin = [{ name = "firemq-readme", path = "main.rs" }]
 profile.dev.debug = 0
+lints.cargo.unused_dependencies = "allow" # cc is listed only for its features
 [workspace]
 [dependencies]
 firemq-client = { path = "unpacked" }

@@ -38,7 +38,8 @@ func TestRustPage(t *testing.T) {
 	manifest := fmt.Sprintf(`[package]
 name = "firemq-page"
 version = "0.0.0"
-edition = "2021"
+edition = "2024"
+rust-version = "1.100"
 
 [dependencies]
 firemq-client = { path = %q }

@@ -1,16 +1,15 @@
 //! Operations in progress, and the blocking and callback ways to complete them.
 
 use std::ffi::c_void;
-use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::Notify;
-use tokio::task::{coop::unconstrained, JoinHandle};
+use tokio::task::{JoinHandle, coop::unconstrained};
 
-use crate::error::{catch, firemq_error, guard, Failure, Result, FIREMQ_ERROR_ABORTED, FIREMQ_ERROR_TIMEOUT};
+use crate::error::{FIREMQ_ERROR_ABORTED, FIREMQ_ERROR_TIMEOUT, Failure, Result, catch, firemq_error, guard};
 use crate::handle::{self, Out};
 use crate::runtime;
 
@@ -38,7 +37,7 @@ enum State {
 
 /// Blocks until the call completes or `timeout_ms` expires, and frees the call. A timeout aborts
 /// the operation. In a callback it fails unless the call is ready.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_wait(call: *mut firemq_call, timeout_ms: i64) -> *mut firemq_error {
     guard(|| {
         let write = match handle::take(call)?.0 {
@@ -54,7 +53,7 @@ pub unsafe extern "C" fn firemq_wait(call: *mut firemq_call, timeout_ms: i64) ->
 
 /// Frees the call and runs `callback` exactly once, when the call completes or `timeout_ms`
 /// expires. If this function returns an error, the callback never runs.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_then(
     call: *mut firemq_call,
     timeout_ms: i64,
@@ -78,7 +77,7 @@ pub unsafe extern "C" fn firemq_then(
 
 /// Waits up to `timeout_ms` and reports whether firemq_wait would return without blocking. The call
 /// continues in either case. With 0 it never blocks, so an event loop can skip the callback.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_ready(call: *mut firemq_call, timeout_ms: i64) -> bool {
     let ready = catch(|| {
         let state = &mut handle::get_mut(call)?.0;
@@ -100,14 +99,14 @@ pub unsafe extern "C" fn firemq_ready(call: *mut firemq_call, timeout_ms: i64) -
 
 /// Aborts and frees a call instead of completing it, without blocking. Its results are discarded,
 /// and a discarded delivery stays unacknowledged.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_call_free(call: *mut firemq_call) {
     drop(catch(|| handle::take(call).map(|call| call.0.discard())));
 }
 
 /// Returns an owned aborter. Get it before passing the call to firemq_wait or firemq_then.
 /// Returns NULL if the call is ready or invalid, as there is nothing to abort.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_call_aborter(call: *const firemq_call) -> *mut firemq_aborter {
     match handle::get(call) {
         Ok(firemq_call(State::Running(_, abort))) => handle::new(firemq_aborter(abort.clone())),
@@ -117,12 +116,12 @@ pub unsafe extern "C" fn firemq_call_aborter(call: *const firemq_call) -> *mut f
 
 /// Completes the call with FIREMQ_ERROR_ABORTED, unless it has a result first. NULL does nothing.
 /// To stop a worker, use firemq_unsubscribe: a buffered message is a result that comes first.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_abort(aborter: *const firemq_aborter) {
     drop(catch(|| handle::get(aborter).map(|aborter| aborter.0.notify_one())));
 }
 
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_aborter_free(aborter: *mut firemq_aborter) {
     handle::free(aborter);
 }
@@ -212,7 +211,7 @@ pub(crate) unsafe fn output<T: 'static>(out: Out<T>, value: impl FnOnce() -> T +
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::{firemq_error_free, FIREMQ_ERROR_INTERNAL};
+    use crate::error::{FIREMQ_ERROR_INTERNAL, firemq_error_free};
 
     #[test]
     fn a_panic_becomes_an_error() {

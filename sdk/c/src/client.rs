@@ -1,15 +1,15 @@
 //! Connecting, closing and connection events.
 
-use std::io::{stderr, Write};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::io::{Write, stderr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use sdk::{Client, ConnectOptions, Event, Reconnect};
-use tokio::sync::{broadcast, Mutex};
+use tokio::sync::{Mutex, broadcast};
 
 use crate::call::{firemq_call, output, run, start, unit};
-use crate::error::{firemq_error, guard, Failure, Result, FIREMQ_ERROR_IO};
+use crate::error::{FIREMQ_ERROR_IO, Failure, Result, firemq_error, guard};
 use crate::handle::{self, Out};
 use crate::publish::Pipeline;
 use crate::text::{firemq_str, or_zeroed};
@@ -78,7 +78,7 @@ pub struct firemq_event {
 
 /// Connects to a fire://, fires://, ws:// or wss:// URL. The host can be a list of cluster nodes,
 /// as in fire://user:password@a,b:5683/vhost. A failed first connection is not retried.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_connect(
     url: firemq_str,
     options: *const firemq_connect_options,
@@ -128,7 +128,7 @@ fn connect_failure(error: sdk::Error, nodes: &str) -> Failure {
 
 /// Sends buffered output, closes the connection and fails pending calls with FIREMQ_ERROR_CLOSED.
 /// Flush publishers first. Closing again does nothing. The handle must still be freed.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_close(client: *const firemq_client) -> *mut firemq_call {
     start(|| {
         let client = share(client)?;
@@ -138,13 +138,13 @@ pub unsafe extern "C" fn firemq_close(client: *const firemq_client) -> *mut fire
 
 /// Never blocks. Without firemq_close, the connection closes in the background once the client, its
 /// publishers and its subscriptions are freed and no call is pending.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_client_free(client: *mut firemq_client) {
     handle::free(client);
 }
 
 /// Waits until the client is closed, and then fails with the reason.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_closed(client: *const firemq_client) -> *mut firemq_call {
     start(|| {
         let client = share(client)?;
@@ -154,7 +154,7 @@ pub unsafe extern "C" fn firemq_closed(client: *const firemq_client) -> *mut fir
 
 /// Waits for the next event. The client keeps the newest 256 unread events. Fails with
 /// FIREMQ_ERROR_CLOSED when the client is closed and no event is left.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_next_event(client: *const firemq_client, event: *mut firemq_event) -> *mut firemq_call {
     start(|| {
         let out = Out::required(event)?;
@@ -186,7 +186,7 @@ pub unsafe extern "C" fn firemq_next_event(client: *const firemq_client, event: 
 }
 
 /// Replaces the password or access token with another of the same user, also for reconnections.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_update_secret(client: *const firemq_client, secret: firemq_str) -> *mut firemq_call {
     start(|| {
         let (client, secret) = (share(client)?, secret.string("secret")?);
@@ -195,7 +195,7 @@ pub unsafe extern "C" fn firemq_update_secret(client: *const firemq_client, secr
 }
 
 /// Gets the connection's name in the management API as an owned string. A reconnection changes it.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_conn_id(client: *const firemq_client, conn_id: *mut firemq_str) -> *mut firemq_error {
     guard(|| {
         let text = handle::get(client)?.client.conn_id();
@@ -204,7 +204,7 @@ pub unsafe extern "C" fn firemq_conn_id(client: *const firemq_client, conn_id: *
 }
 
 /// Gets the broker's name and version as an owned string.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_server(client: *const firemq_client, server: *mut firemq_str) -> *mut firemq_error {
     guard(|| {
         let text = handle::get(client)?.client.server();

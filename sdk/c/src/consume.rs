@@ -1,7 +1,7 @@
 //! Subscriptions to queues and streams.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{ready, Context, Poll, Wake, Waker};
+use std::task::{Context, Poll, Wake, Waker, ready};
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::StreamExt;
@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use crate::call::{done, firemq_call, output, run, start, unit};
 use crate::client::{firemq_client, share};
-use crate::error::{firemq_error, guard, Failure, Result};
+use crate::error::{Failure, Result, firemq_error, guard};
 use crate::handle::{self, Out, Tagged};
 use crate::message::{self, firemq_message};
 use crate::text::{firemq_str, or_zeroed};
@@ -57,7 +57,7 @@ pub struct firemq_stream_options {
     pub offset: i32,
 }
 
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_subscribe(
     client: *const firemq_client,
     queue: firemq_str,
@@ -74,7 +74,7 @@ pub unsafe extern "C" fn firemq_subscribe(
     })
 }
 
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_subscribe_stream(
     client: *const firemq_client,
     stream: firemq_str,
@@ -95,17 +95,17 @@ pub unsafe extern "C" fn firemq_subscribe_stream(
 /// Waits for the next delivery. Concurrent calls receive messages in call order. A timeout or abort
 /// loses no message. When the subscription has ended, it fails with FIREMQ_ERROR_UNSUBSCRIBED,
 /// FIREMQ_ERROR_CANCELLED or FIREMQ_ERROR_CLOSED.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_next(
     subscription: *const firemq_subscription,
     message: *mut *mut firemq_message,
 ) -> *mut firemq_call {
     start(|| {
         let (consumer, out) = (&handle::get(subscription)?.0, Out::required(message)?);
-        if let Ok(_turn) = consumer.turn.try_lock() {
-            if let Poll::Ready(outcome) = consumer.poll() {
-                return outcome.map(|message| done(output(out, || message.export())));
-            }
+        if let Ok(_turn) = consumer.turn.try_lock()
+            && let Poll::Ready(outcome) = consumer.poll()
+        {
+            return outcome.map(|message| done(output(out, || message.export())));
         }
         let consumer = consumer.clone();
         run(async move {
@@ -124,7 +124,7 @@ pub unsafe extern "C" fn firemq_next(
 /// Like firemq_next, but takes a message only if one is buffered, and the call is then ready at
 /// once. Otherwise the call completes with NULL when it is time to poll again. A worker that stops
 /// during the wait therefore holds no delivery that would count toward a delivery limit.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_poll(
     subscription: *const firemq_subscription,
     message: *mut *mut firemq_message,
@@ -144,7 +144,7 @@ pub unsafe extern "C" fn firemq_poll(
 
 /// Ends the subscription and requeues its buffered messages. With `no_ack`, firemq_next still
 /// returns them. Messages already returned can still be settled.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_unsubscribe(subscription: *const firemq_subscription) -> *mut firemq_call {
     start(|| {
         let request = handle::get(subscription)?.0.lock().unsubscribe();
@@ -153,7 +153,7 @@ pub unsafe extern "C" fn firemq_unsubscribe(subscription: *const firemq_subscrip
 }
 
 /// Gets the queue's name as an owned string. A reconnection changes a generated name.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_subscription_queue(
     subscription: *const firemq_subscription,
     queue: *mut firemq_str,
@@ -165,13 +165,13 @@ pub unsafe extern "C" fn firemq_subscription_queue(
 }
 
 /// Unsubscribes in the background, once no firemq_next or firemq_poll is pending.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_subscription_free(subscription: *mut firemq_subscription) {
     handle::free(subscription);
 }
 
 /// Fetches one message. The result is NULL if the queue is empty.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_get(
     client: *const firemq_client,
     queue: firemq_str,
@@ -188,7 +188,7 @@ pub unsafe extern "C" fn firemq_get(
 }
 
 /// Durably stores the offset of the last message that the named consumer has processed.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_commit_offset(
     client: *const firemq_client,
     stream: firemq_str,

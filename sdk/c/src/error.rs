@@ -1,7 +1,7 @@
 //! Errors, and the barrier that turns panics into errors.
 
-use std::ffi::{c_char, CString};
-use std::panic::{catch_unwind, AssertUnwindSafe};
+use std::ffi::{CString, c_char};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 
 /// An argument or URL is invalid. Nothing was sent.
 pub const FIREMQ_ERROR_INVALID: i32 = 1;
@@ -39,7 +39,7 @@ pub struct firemq_error {
     pub message: *const c_char,
 }
 
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_error_free(error: *mut firemq_error) {
     if !error.is_null() {
         drop(CString::from_raw(Box::from_raw(error).message.cast_mut()));

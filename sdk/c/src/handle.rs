@@ -1,8 +1,8 @@
 //! Opaque handles and output pointers.
 
-use std::any::{type_name, TypeId};
+use std::any::{TypeId, type_name};
 
-use crate::error::{catch, Failure, Result};
+use crate::error::{Failure, Result, catch};
 use crate::runtime;
 
 /// The layout of the first two fields is the same for every `T`.

@@ -3,7 +3,7 @@
 
 #![allow(non_camel_case_types)]
 // The preamble of the header, in cbindgen.toml, is the safety contract of every function.
-#![allow(clippy::missing_safety_doc)]
+#![allow(clippy::missing_safety_doc, unsafe_op_in_unsafe_fn)]
 
 mod call;
 mod client;
@@ -18,7 +18,7 @@ mod topology;
 mod value;
 
 /// Returns the library's version as a static string.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub extern "C" fn firemq_version() -> *const std::ffi::c_char {
     concat!(env!("CARGO_PKG_VERSION"), "\0").as_ptr().cast()
 }

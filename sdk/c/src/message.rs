@@ -6,10 +6,10 @@ use std::time::Duration;
 use sdk::{Message, Properties};
 
 use crate::client::firemq_client;
-use crate::error::{firemq_error, guard, Result};
+use crate::error::{Result, firemq_error, guard};
 use crate::handle::{self, Out, Tagged};
 use crate::text::firemq_str;
-use crate::value::{firemq_table, TableView};
+use crate::value::{TableView, firemq_table};
 
 /// A delivery. Freeing it does not settle it: it stays unacknowledged until the connection closes.
 pub struct firemq_message {
@@ -58,7 +58,7 @@ pub struct firemq_message_view {
     pub properties: firemq_properties,
 }
 
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_message_read(
     message: *const firemq_message,
     view: *mut firemq_message_view,
@@ -84,7 +84,7 @@ pub unsafe extern "C" fn firemq_message_read(
 
 /// Acknowledges the message, and with `multiple` all earlier deliveries on the connection. It never
 /// blocks. It does nothing if the message is settled, needs no ack or came over a lost connection.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_message_ack(message: *const firemq_message, multiple: bool) -> *mut firemq_error {
     guard(|| {
         let message = &handle::get(message)?.message;
@@ -93,25 +93,25 @@ pub unsafe extern "C" fn firemq_message_ack(message: *const firemq_message, mult
 }
 
 /// Rejects the message. Without `requeue`, the broker dead-letters or drops it.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_message_nack(message: *const firemq_message, requeue: bool) -> *mut firemq_error {
     guard(|| Ok(handle::get(message)?.message.nack(requeue)?))
 }
 
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_message_free(message: *mut firemq_message) {
     handle::free(message);
 }
 
 /// Acknowledges by tag. Tag 0 with `multiple` means all deliveries. An unknown or settled tag
 /// causes FIREMQ_EVENT_ERROR. A tag from a lost connection is ignored.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_ack(client: *const firemq_client, tag: u64, multiple: bool) -> *mut firemq_error {
     guard(|| Ok(handle::get(client)?.client.ack(tag, multiple)?))
 }
 
 /// Rejects by tag, with the rules of firemq_ack.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_nack(
     client: *const firemq_client,
     tag: u64,

@@ -1,6 +1,5 @@
 //! Publishing with one confirm at a time, or with a window of messages in flight.
 
-use std::future::Future;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -8,9 +7,9 @@ use futures_util::FutureExt;
 use sdk::{Client, Confirm, PublishOptions, Publisher};
 use tokio::sync::Mutex;
 
-use crate::call::{done, firemq_call, output, run, start, unit, Outcome};
+use crate::call::{Outcome, done, firemq_call, output, run, start, unit};
 use crate::client::firemq_client;
-use crate::error::{firemq_error, guard, Failure, Result};
+use crate::error::{Failure, Result, firemq_error, guard};
 use crate::handle::{self, Out};
 use crate::message::firemq_properties;
 use crate::text::{firemq_str, or_zeroed};
@@ -33,7 +32,7 @@ pub struct firemq_publish_options {
 /// Publishes a message and completes with the broker's confirm. Messages are sent in call order,
 /// and sent again after a reconnection if unconfirmed. The exchange "" routes to the queue named
 /// `key`.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_publish(
     client: *const firemq_client,
     exchange: firemq_str,
@@ -51,7 +50,7 @@ pub unsafe extern "C" fn firemq_publish(
 }
 
 /// Creates a publisher with up to `window` unconfirmed messages.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_publisher_new(
     client: *const firemq_client,
     window: u32,
@@ -69,7 +68,7 @@ pub unsafe extern "C" fn firemq_publisher_new(
 /// Completes when the message is in the window, without waiting for its confirm. It waits while the
 /// window or the output buffer is full, or the broker blocks publishers. Unless `confirm` is NULL,
 /// it receives a second call, which completes with this message's confirm.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_publisher_publish(
     publisher: *const firemq_publisher,
     exchange: firemq_str,
@@ -95,7 +94,7 @@ pub unsafe extern "C" fn firemq_publisher_publish(
 
 /// Waits for the confirms of all earlier publishes. Fails with the first error among the confirms
 /// since the previous flush.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_publisher_flush(publisher: *const firemq_publisher) -> *mut firemq_call {
     start(|| {
         let pipeline = handle::get(publisher)?.0.clone();
@@ -107,7 +106,7 @@ pub unsafe extern "C" fn firemq_publisher_flush(publisher: *const firemq_publish
 }
 
 /// Gets the number of unconfirmed messages.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_publisher_in_flight(
     publisher: *const firemq_publisher,
     count: *mut usize,
@@ -119,7 +118,7 @@ pub unsafe extern "C" fn firemq_publisher_in_flight(
 }
 
 /// Does not flush.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_publisher_free(publisher: *mut firemq_publisher) {
     handle::free(publisher);
 }
@@ -148,7 +147,7 @@ impl Pipeline {
         key: firemq_str,
         body: firemq_str,
         options: *const firemq_publish_options,
-    ) -> Result<Sending<impl Future<Output = Result<Confirm>>>> {
+    ) -> Result<Sending<impl Future<Output = Result<Confirm>> + 'static>> {
         let (exchange, key, body) = (exchange.str("exchange")?, key.str("key")?, body.bytes("body")?);
         if let Ok(mut reused) = self.turn.try_lock() {
             or_zeroed(options).store(&mut reused)?;

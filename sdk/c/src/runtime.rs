@@ -1,7 +1,7 @@
 //! The thread that runs connections and callbacks, and its replacement after a fork.
 
-use std::sync::atomic::{AtomicPtr, AtomicU32, Ordering};
 use std::sync::Once;
+use std::sync::atomic::{AtomicPtr, AtomicU32, Ordering};
 
 use tokio::runtime::{Builder, Runtime};
 

@@ -13,7 +13,7 @@ pub struct firemq_str {
 }
 
 /// Frees a string that is documented as owned. Only owned strings are also NUL-terminated.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_str_free(text: firemq_str) {
     if !text.data.is_null() {
         drop(Box::from_raw(std::ptr::slice_from_raw_parts_mut(text.data.cast::<u8>().cast_mut(), text.len + 1)));

@@ -48,7 +48,7 @@ pub struct firemq_queue {
 
 /// Creates a queue, or checks that the existing one is equivalent. The broker generates a name if
 /// `name` is empty. `queue` can be NULL.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_declare_queue(
     client: *const firemq_client,
     name: firemq_str,
@@ -68,7 +68,7 @@ pub unsafe extern "C" fn firemq_declare_queue(
 
 /// Deletes a queue and counts its messages. A missing queue is not an error. `messages` can be
 /// NULL.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_delete_queue(
     client: *const firemq_client,
     name: firemq_str,
@@ -86,7 +86,7 @@ pub unsafe extern "C" fn firemq_delete_queue(
 }
 
 /// Removes and counts the ready messages of a queue. `messages` can be NULL.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_purge_queue(
     client: *const firemq_client,
     name: firemq_str,
@@ -103,7 +103,7 @@ pub unsafe extern "C" fn firemq_purge_queue(
 
 /// Creates an exchange of a kind such as direct, fanout, topic or headers, or checks that the
 /// existing one is equivalent.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_declare_exchange(
     client: *const firemq_client,
     name: firemq_str,
@@ -119,7 +119,7 @@ pub unsafe extern "C" fn firemq_declare_exchange(
 }
 
 /// Deletes an exchange. A missing exchange is not an error.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_delete_exchange(
     client: *const firemq_client,
     name: firemq_str,
@@ -132,7 +132,7 @@ pub unsafe extern "C" fn firemq_delete_exchange(
 }
 
 /// Routes the messages of `exchange` that match `key` to `queue`. `args` can be NULL.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_bind_queue(
     client: *const firemq_client,
     queue: firemq_str,
@@ -144,7 +144,7 @@ pub unsafe extern "C" fn firemq_bind_queue(
 }
 
 /// Removes a binding. A missing binding is not an error.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_unbind_queue(
     client: *const firemq_client,
     queue: firemq_str,
@@ -156,7 +156,7 @@ pub unsafe extern "C" fn firemq_unbind_queue(
 }
 
 /// Routes the messages of `source` that match `key` to the exchange `destination`.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_bind_exchange(
     client: *const firemq_client,
     destination: firemq_str,
@@ -168,7 +168,7 @@ pub unsafe extern "C" fn firemq_bind_exchange(
 }
 
 /// Removes a binding between exchanges. A missing binding is not an error.
-#[no_mangle]
+#[unsafe(no_mangle)]
 pub unsafe extern "C" fn firemq_unbind_exchange(
     client: *const firemq_client,
     destination: firemq_str,

@@ -79,9 +79,7 @@ async fn drive(sh: &Arc<Shared>, c: &mut Connection) -> Error {
 
 /// Retries the objects that the connection could not restore yet.
 async fn retry_refused(sh: &Shared) -> Infallible {
-    let Some(r) = &sh.options.reconnect else {
-        return pending().await;
-    };
+    let Some(r) = &sh.options.reconnect else { match pending::<Infallible>().await {} };
     let mut delay = Duration::ZERO;
     loop {
         sh.until(|st| st.needs_retry().then_some(())).await;

@@ -435,10 +435,10 @@ impl State {
         match frame.op {
             op::DELIVER => return self.delivered(sh, h, frame.payload),
             op::CONFIRM => {
-                if !h.nack {
-                    if let Some(link) = &mut self.link {
-                        link.useful = true;
-                    }
+                if !h.nack
+                    && let Some(link) = &mut self.link
+                {
+                    link.useful = true;
                 }
                 let result = if h.nack { Some(Error::Nacked { code: h.code, message: h.msg }) } else { None };
                 if self.publishes.confirm(h.seq, h.upto, result) {
@@ -509,10 +509,10 @@ impl State {
         let Some(call) = self.calls.remove(&rid) else {
             return Err(Error::protocol(format!("response to unknown request {rid}")));
         };
-        if call.reply.is_some() {
-            if let Some(link) = &mut self.link {
-                link.useful = true;
-            }
+        if call.reply.is_some()
+            && let Some(link) = &mut self.link
+        {
+            link.useful = true;
         }
         match &call.request {
             Request::DeclareExchange(e) => self.topology.declared_exchange(e),
@@ -831,10 +831,10 @@ impl State {
 
     fn fail_waiting(&mut self, why: &Error) {
         for (_, call) in std::mem::take(&mut self.calls) {
-            if let Request::Subscribe { sub } = call.request {
-                if call.reply.is_some() {
-                    self.subs.remove(&sub);
-                }
+            if let Request::Subscribe { sub } = call.request
+                && call.reply.is_some()
+            {
+                self.subs.remove(&sub);
             }
             call.finish(Err(why.clone()));
         }

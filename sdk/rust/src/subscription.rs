@@ -1,5 +1,5 @@
 use std::fmt;
-use std::future::{poll_fn, Future};
+use std::future::poll_fn;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
@@ -31,7 +31,7 @@ impl Subscription {
     /// Waits for a message; none when no more come (see [`error`](Subscription::error)). Dropping the future loses
     /// nothing.
     pub async fn next(&mut self) -> Option<Message> {
-        poll_fn(|cx| self.poll(cx)).await
+        poll_fn(|cx| self.poll_message(cx)).await
     }
 
     /// Like [`next`](Subscription::next), but returns `None` when `stop` completes, even with buffered messages.
@@ -70,7 +70,7 @@ impl Subscription {
     /// The return does not count toward a delivery limit. Without a connection, the subscription ends at once.
     ///
     /// The future does not borrow the subscription, so `next` can wait at the same time.
-    pub fn unsubscribe(&mut self) -> impl Future<Output = Result<(), Error>> + Send + 'static {
+    pub fn unsubscribe(&mut self) -> impl Future<Output = Result<(), Error>> + Send + 'static + use<> {
         let (client, sub) = (self.client.clone(), self.id);
         async move {
             let (reply, ended) = oneshot::channel();
@@ -83,7 +83,7 @@ impl Subscription {
         }
     }
 
-    fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Option<Message>> {
+    fn poll_message(&mut self, cx: &mut Context<'_>) -> Poll<Option<Message>> {
         let sh = self.client.shared();
         let mut st = sh.lock();
         match st.receive(sh, self.id) {
@@ -106,7 +106,7 @@ impl Stream for Subscription {
     type Item = Message;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Message>> {
-        self.poll(cx)
+        self.poll_message(cx)
     }
 }
 

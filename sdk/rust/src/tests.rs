@@ -1,6 +1,5 @@
 //! The client against a broker that does what a test tells it to.
 
-use std::future::Future;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 

@@ -352,13 +352,20 @@ impl Connection {
     }
 }
 
+/// rustls deprecates ring because it has no post-quantum key exchange. The crate re-exports rustls,
+/// so a change of provider would break applications that build their configuration with ring.
+#[allow(deprecated)]
+fn crypto_provider() -> Arc<crypto::CryptoProvider> {
+    Arc::new(crypto::ring::default_provider())
+}
+
 async fn tls(o: &ConnectOptions) -> Result<Arc<ClientConfig>, Error> {
     if let Some(config) = &o.tls {
         return Ok(config.clone());
     }
     let file = o.ca_file.clone();
     let verifier = tokio::task::spawn_blocking(|| Verifier::new(file)).await.map_err(io::Error::other)??;
-    let config = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()))
+    let config = ClientConfig::builder_with_provider(crypto_provider())
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?
         .dangerous() // what is added to the usual verification is in Verifier
@@ -408,8 +415,7 @@ impl Verifier {
                 return Err(bad(&"none were found"));
             }
         }
-        let provider = Arc::new(crypto::ring::default_provider());
-        let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
+        let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), crypto_provider())
             .build()
             .map_err(|e| Error::Invalid(format!("no CA certificates are available to verify the broker: {e}")))?;
         Ok(Verifier { usual, trusted })
