@@ -5,6 +5,8 @@ import random
 import threading
 import time
 from collections import defaultdict
+from queue import Empty, SimpleQueue
+from typing import Any
 
 import pika
 
@@ -13,10 +15,14 @@ processed: defaultdict[str, list[str]] = defaultdict(list)
 
 
 def work() -> None:
-    with pika.BlockingConnection(SERVER) as connection:
+    with pika.Connection(SERVER) as connection:
         channel = connection.channel()
-        for method, properties, body in channel.consume("customer-orders", inactivity_timeout=2):
-            if method is None:
+        inbox: SimpleQueue[Any] = SimpleQueue()  # pika runs the callback in another thread
+        channel.basic_consume("customer-orders", lambda _, *delivery: inbox.put(delivery))
+        while True:
+            try:
+                method, properties, body = inbox.get(timeout=2)
+            except Empty:
                 return
             time.sleep(random.random() / 20)
             processed[properties.headers["customer"]].append(body.decode())
@@ -24,15 +30,18 @@ def work() -> None:
 
 
 def publish() -> None:
-    with pika.BlockingConnection(SERVER) as connection:
+    with pika.Connection(SERVER) as connection:
         channel = connection.channel()
         arguments = {"x-group-by": "header:customer"}
         channel.queue_declare("customer-orders", durable=True, arguments=arguments)
-        channel.confirm_delivery()
+        confirms: SimpleQueue[Any] = SimpleQueue()
+        channel.confirm_delivery(confirms.put)
         for customer in ("a", "b"):
             properties = pika.BasicProperties(delivery_mode=2, headers={"customer": customer})
             for step in ("create", "pay", "pack", "ship"):
-                channel.basic_publish("", "customer-orders", step, properties)
+                channel.basic_publish("", "customer-orders", step.encode(), properties)
+                if not isinstance(confirms.get(timeout=5).method, pika.spec.Basic.Ack):
+                    raise SystemExit("the broker rejected a message")
 
 
 publish()

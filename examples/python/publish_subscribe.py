@@ -1,9 +1,10 @@
 """Publish/subscribe: a fanout exchange copies each message to every bound queue."""
 import os
+from queue import SimpleQueue
 
 import pika
 
-connection = pika.BlockingConnection(pika.URLParameters(os.environ.get("AMQP_URL", "amqp://localhost")))
+connection = pika.Connection(pika.URLParameters(os.environ.get("AMQP_URL", "amqp://localhost")))
 channel = connection.channel()
 channel.exchange_declare(exchange="logs", exchange_type="fanout")
 
@@ -13,9 +14,9 @@ for q in queues:
     channel.queue_bind(exchange="logs", queue=q)
 
 channel.basic_publish(exchange="logs", routing_key="", body=b"info: hello subscribers")
+inbox = SimpleQueue()  # pika runs the callback in another thread
 for q in queues:
-    for method, properties, body in channel.consume(q, auto_ack=True, inactivity_timeout=5):
-        print(f" [{q[-6:]}] {body.decode()}")
-        break
-    channel.cancel()  # stop this consumer before reading the next queue
+    channel.basic_consume(q, lambda _, *delivery: inbox.put(delivery), auto_ack=True)
+    method, properties, body = inbox.get(timeout=5)
+    print(f" [{q[-6:]}] {body.decode()}")
 connection.close()

@@ -1,9 +1,10 @@
 """Work queues: share tasks between workers, one unacknowledged task each."""
 import os
+from queue import SimpleQueue
 
 import pika
 
-connection = pika.BlockingConnection(pika.URLParameters(os.environ.get("AMQP_URL", "amqp://localhost")))
+connection = pika.Connection(pika.URLParameters(os.environ.get("AMQP_URL", "amqp://localhost")))
 channel = connection.channel()
 channel.queue_declare(queue="task_queue", durable=True)
 
@@ -16,11 +17,10 @@ for n in range(1, 4):
     )
 
 channel.basic_qos(prefetch_count=1)  # at most one unacknowledged task per worker
-done = 0
-for method, properties, body in channel.consume("task_queue", inactivity_timeout=5):
+inbox = SimpleQueue()  # pika runs the callback in another thread
+channel.basic_consume("task_queue", lambda _, *delivery: inbox.put(delivery))
+for _ in range(3):
+    method, properties, body = inbox.get(timeout=5)
     print(f" [x] Done {body.decode()}")
     channel.basic_ack(method.delivery_tag)
-    done += 1
-    if done == 3:
-        break
 connection.close()

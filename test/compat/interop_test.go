@@ -44,7 +44,9 @@ connection.close()
 
 func pika(t *testing.T, amqpURL, program, queue string) string {
 	t.Helper()
-	out, err := run(t, programLimit, amqpURL, ".", python(t), "-c", program, queue)
+	// Existing applications use BlockingConnection, so the test does too.
+	const filter = "ignore:BlockingConnection is deprecated"
+	out, err := run(t, programLimit, amqpURL, ".", python(t), "-W", filter, "-c", program, queue)
 	if err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}

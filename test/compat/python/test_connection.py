@@ -51,7 +51,8 @@ def test_unknown_vhost_is_530():
 
 
 @pytest.mark.parametrize("frame_max", [4096, 8192, 131072])
-def test_smaller_frames_are_honoured_both_ways(connect, name, frame_max):
+def test_smaller_frames_are_honoured_both_ways(connect, name, frame_max, monkeypatch):
+    monkeypatch.setattr(pika.spec, "FRAME_MIN_SIZE", 4096)  # pika rejects less than RabbitMQ's 8192
     channel = connect(frame_max=frame_max).channel()
     channel.queue_declare(name, exclusive=True)
     body = bytes(range(256)) * 400
@@ -137,9 +138,10 @@ def test_a_restart_is_320_and_keeps_what_was_confirmed(connect, name):
 def test_a_client_that_is_silent_is_dropped(connect, channel, name):
     silent = connect(heartbeat=1)
     silent.channel().queue_declare(name, exclusive=True)
+    probes = connect()  # not polled, because process_data_events raises each channel error again
 
     def gone():
-        probe = channel.connection.channel()
+        probe = probes.channel()
         try:
             probe.queue_declare(name, passive=True)
         except ChannelClosedByBroker as closed:
