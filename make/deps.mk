@@ -8,8 +8,9 @@ KUBERNETES  = 1.34
 MINIO       = 2025.01.20
 RCLONE      = 1.73.3
 SEAWEEDFS   = 4.18
-NODE_ZSTD   = 22.22.3
-NATS_SERVER = v2.15.3
+NATS_SERVER = v2.15.4
+
+MAVEN_COPY = org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies
 
 PYTHON     = .cache/venv/.installed
 TYPESCRIPT = sdk/ts/dist/.built examples/typescript/dist/.built
@@ -62,12 +63,6 @@ packaging-deps: .cache/packaging/.installed .cache/bin/kubetypes mosquitto
 	micromamba create --quiet --yes --prefix $(CURDIR)/$(@D) --channel conda-forge seaweedfs=$(SEAWEEDFS)
 	touch $@
 
-# A Node.js with zstd, for the compression of the TypeScript SDK.
-.cache/node/.installed:
-	rm -rf $(@D)
-	micromamba create --quiet --yes --prefix $(CURDIR)/$(@D) --channel conda-forge nodejs=$(NODE_ZSTD)
-	touch $@
-
 # What examples/run.sh needs.
 examples-deps: $(PYTHON) examples/javascript/node_modules/.installed $(TYPESCRIPT) .cache/cargo/.sdk
 
@@ -106,7 +101,7 @@ $(JAVA): test/compat/java/pom.xml
 .cache/perftest/.installed: bench/perftest/pom.xml
 .cache/java-stream/.installed .cache/java-jms/.installed .cache/perftest/.installed:
 	rm -rf $(@D)
-	mvn -q -B --file $< org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies -DoutputDirectory=$(CURDIR)/$(@D)
+	mvn -q -B --file $< $(MAVEN_COPY) -DoutputDirectory=$(CURDIR)/$(@D)
 	touch $@
 
 .cache/python-stream/.installed: test/stream/python/requirements.txt

@@ -9,13 +9,13 @@ packaging-deps: kcat # for the commands in docs/kafka.md
 kafka: .cache/java-kafka/.installed
 .cache/java-kafka/.installed: test/kafka/java/pom.xml
 	rm -rf $(@D)
-	mvn -q -B --file $< org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies -DoutputDirectory=$(CURDIR)/$(@D)
+	mvn -q -B --file $< $(MAVEN_COPY) -DoutputDirectory=$(CURDIR)/$(@D)
 	touch $@
 
 # Kafka Streams, the file connectors and MirrorMaker 2, with all libraries of their own release.
 .cache/java-kafka-applications/.installed: test/kafka/java/applications/pom.xml
 	rm -rf $(@D)
-	mvn -q -B --file $< org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies -DoutputDirectory=$(CURDIR)/$(@D)
+	mvn -q -B --file $< $(MAVEN_COPY) -DoutputDirectory=$(CURDIR)/$(@D)
 	touch $@
 
 .cache/python-kafka/.installed: test/kafka/python/requirements.txt
@@ -37,7 +37,7 @@ kafka-mirror: kafka .cache/java-kafka-applications/.installed test-binary
 # Flink, with the version of the Java client that its connector requires.
 .cache/java-kafka-flink/.installed: test/kafka/java/flink/pom.xml
 	rm -rf $(@D)
-	mvn -q -B --file $< org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies -DoutputDirectory=$(CURDIR)/$(@D)
+	mvn -q -B --file $< $(MAVEN_COPY) -DoutputDirectory=$(CURDIR)/$(@D)
 	touch $@
 
 ## Campaign: KILLS (10) times kill -9 of a broker, then of a cluster's leader, under Flink's exactly-once sink

@@ -9,12 +9,12 @@
     <dependency>
       <groupId>com.rabbitmq</groupId>
       <artifactId>stream-client</artifactId>
-      <version>1.13.1</version>
+      <version>1.13.2</version>
     </dependency>
     <dependency> <!-- for test/compat/forward -->
       <groupId>com.rabbitmq</groupId>
       <artifactId>amqp-client</artifactId>
-      <version>5.37.1</version>
+      <version>5.39.0</version>
     </dependency>
   </dependencies>
 </project>

@@ -6,7 +6,7 @@
   <artifactId>kafka-applications</artifactId>
   <version>0</version>
   <properties>
-    <kafka.version>4.1.1</kafka.version>
+    <kafka.version>4.3.2</kafka.version>
   </properties>
   <dependencies>
     <dependency>
@@ -24,10 +24,15 @@
       <artifactId>connect-mirror</artifactId>
       <version>${kafka.version}</version>
     </dependency>
+    <dependency> <!-- replaces the transitive 1.7, which cannot load slf4j-simple 2 -->
+      <groupId>org.slf4j</groupId>
+      <artifactId>slf4j-api</artifactId>
+      <version>2.0.20</version>
+    </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-simple</artifactId>
-      <version>1.7.36</version>
+      <version>2.0.20</version>
     </dependency>
   </dependencies>
 </project>

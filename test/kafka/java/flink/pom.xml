@@ -6,6 +6,7 @@
   <artifactId>kafka-flink</artifactId>
   <version>0</version>
   <properties>
+    <!-- The series that flink-connector-kafka is built for, which ends its version. -->
     <flink.version>2.2.1</flink.version>
   </properties>
   <dependencies>
@@ -34,10 +35,15 @@
       <artifactId>flink-connector-kafka</artifactId>
       <version>5.0.0-2.2</version>
     </dependency>
+    <dependency> <!-- replaces the transitive 1.7, which cannot load slf4j-simple 2 -->
+      <groupId>org.slf4j</groupId>
+      <artifactId>slf4j-api</artifactId>
+      <version>2.0.20</version>
+    </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-simple</artifactId>
-      <version>1.7.36</version>
+      <version>2.0.20</version>
     </dependency>
   </dependencies>
 </project>
