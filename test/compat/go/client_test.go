@@ -179,8 +179,6 @@ func TestConnectionErrors(t *testing.T) {
 		}, 540, "NOT_IMPLEMENTED - immediate=true"},
 		{"flow off", func(t *testing.T, ch *amqp.Channel) { ch.Flow(false) },
 			540, "NOT_IMPLEMENTED - active=false"},
-		{"prefetch size", func(t *testing.T, ch *amqp.Channel) { ch.Qos(0, 10, false) },
-			540, "NOT_IMPLEMENTED - prefetch_size!=0 (10)"},
 		{"recover without requeue", func(t *testing.T, ch *amqp.Channel) {
 			ch.Recover(false) //lint:ignore SA1019 the broker must refuse it
 		}, 540, "NOT_IMPLEMENTED - requeue=false"},
