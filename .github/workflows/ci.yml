@@ -32,7 +32,7 @@ jobs:
         job: ${{ fromJSON(needs.list.outputs.jobs) }}
     # The jobs install Debian packages, and some create namespaces and loop devices as root.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init --ulimit nofile=65536 --volume /dev:/dev
     steps:
       - uses: actions/checkout@v5
@@ -44,7 +44,14 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
+      - uses: stCarolas/setup-maven@v5
+        with:
+          maven-version: 3.10.3
       - uses: mamba-org/setup-micromamba@v2
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
@@ -52,7 +59,15 @@ jobs:
       - name: Install the other toolchains
         run: |
           apt-get update -qq
-          apt-get install -y -qq --no-install-recommends python3-venv python3-dev openjdk-17-jdk-headless maven
+          micromamba create --quiet --yes --prefix /opt/toolchains --channel conda-forge \
+            python=3.15 cmake=4.4 gcc_impl_linux-64=16 gxx_impl_linux-64=16
+          for program in python3 cmake; do
+            printf '#!/bin/sh\nexec /opt/toolchains/bin/%s "$@"\n' "$program" | install /dev/stdin "/usr/local/bin/$program"
+          done
+          # With this sysroot, the compilers use Debian's libraries.
+          for program in cc gcc c++ g++; do
+            printf '#!/bin/sh\nexec /opt/toolchains/bin/x86_64-conda-linux-gnu-%s --sysroot=/ "$@"\n' "$program" | install /dev/stdin "/usr/local/bin/$program"
+          done
           rustup component add clippy rustfmt
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: .ci/run "$JOB"

@@ -27,6 +27,13 @@ jobs:
           args: release --clean
         env:
           GITHUB_TOKEN: ${{ github.token }}
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
+      - run: rustup default 1.100
       - run: make release-sdks
       - run: gh release upload "$GITHUB_REF_NAME" dist/sdk/*
         env:
