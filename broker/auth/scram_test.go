@@ -165,11 +165,11 @@ func TestSCRAMChallengeHidesUnknownUsers(t *testing.T) {
 func TestSCRAMMessagesThatAreRefused(t *testing.T) {
 	s := NewStore()
 	for message, want := range map[string]error{
-		"y,a=u,n=u,r=x,extension=1":                   nil,
-		"\x00u\x00password":                           errFirstMessage,
-		"n,,m=mandatory,n=u,r=x":                      errFirstMessage,
-		"n,,n=u=41,r=x":                               errFirstMessage,
-		"n,,n=u,r=":                                   errFirstMessage,
+		"y,a=u,n=u,r=x,extension=1": nil,
+		"\x00u\x00password":         errFirstMessage,
+		"n,,m=mandatory,n=u,r=x":    errFirstMessage,
+		"n,,n=u=41,r=x":             errFirstMessage,
+		"n,,n=u,r=":                 errFirstMessage,
 		"n,,n=u,r=" + strings.Repeat("x", maxMessage): errFirstMessage,
 		"p=tls-unique,,n=u,r=x":                       errChannelBinding,
 		"n,a=admin,n=u,r=x":                           errAuthorization,

@@ -84,7 +84,7 @@ var homes = map[string][]string{
 	"github.com/pierrec/lz4/v4":               {"internal/frames/chunk", "internal/frames/kafka", "internal/frames/kafka/kafkatest"},
 	"github.com/golang/snappy":                {"internal/frames/kafka", "internal/frames/kafka/kafkatest"},
 	"github.com/twmb/franz-go/pkg/kmsg":       {"server/internal/kafkarelay", "session/kafka/internal/kafkagroup", "session/kafka/internal/offsetlog", "session/kafka", "internal/frames/kafka/kafkatest"},
-	"github.com/dlclark/regexp2/v2":              {"broker/pattern"},
+	"github.com/dlclark/regexp2/v2":           {"broker/pattern"},
 	"github.com/go-jose/go-jose/v4":           {"server/internal/oauth"},
 	"github.com/pires/go-proxyproto":          {"server/internal/proxied"},
 	"pgregory.net/rapid":                      {"internal/seeded"},
