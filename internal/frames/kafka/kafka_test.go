@@ -94,6 +94,7 @@ func TestCheckRefuses(t *testing.T) {
 	}
 	valid := kafkatest.Batch(0, two...)
 	repetitive := kafkatest.Unsealed(0, kafkatest.Values(string(bytes.Repeat([]byte("0123456789ab"), 40)))...)
+	//lint:ignore SA1019 the broker must refuse this encoding
 	repetitive.Attributes, repetitive.Records = snappyCompression, s2.Encode(nil, repetitive.Records)
 	type refusal struct {
 		batch []byte
