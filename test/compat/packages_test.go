@@ -99,7 +99,8 @@ type project struct {
 }
 
 func newProject(t *testing.T) project {
-	return project{t, t.TempDir(), append(os.Environ(), "PYTHONDONTWRITEBYTECODE=1")}
+	// npm keeps a compile cache in TMPDIR.
+	return project{t, t.TempDir(), append(os.Environ(), "PYTHONDONTWRITEBYTECODE=1", "TMPDIR="+t.TempDir())}
 }
 
 func (p project) check(err error) {
