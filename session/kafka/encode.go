@@ -2,8 +2,8 @@ package kafka
 
 import (
 	"encoding/binary"
+	"fmt"
 	"math"
-	"reflect"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -20,7 +20,8 @@ type response interface {
 	AppendTo([]byte) []byte
 }
 
-// appendResponse appends the whole frame that answers a request.
+// appendResponse appends the whole frame that answers a request. It returns nil if a string exceeds
+// maxString: kmsg decodes such a string in a request, but does not encode it.
 func appendResponse(dst []byte, to *wire.Request, r response) []byte {
 	start := len(dst)
 	r.SetVersion(to.Version)
@@ -29,41 +30,46 @@ func appendResponse(dst []byte, to *wire.Request, r response) []byte {
 		dst = append(dst, 0) // no tagged fields
 	}
 	frame := r.AppendTo(dst)
-	if frame == nil {
-		// kmsg decodes longer strings than it encodes. A response can repeat such a string from its
-		// request, or from the stored state of another client, which must not make it fail.
-		truncateStrings(reflect.ValueOf(r).Elem())
+	if frame == nil && truncateGroupStrings(r) {
 		frame = r.AppendTo(dst)
 	}
-	binary.BigEndian.PutUint32(frame[start:], uint32(len(frame)-start-4))
+	if frame != nil {
+		binary.BigEndian.PutUint32(frame[start:], uint32(len(frame)-start-4))
+	}
 	return frame
 }
 
-// truncateStrings cuts the strings in v to maxString. It replaces pointers and slices with copies,
-// because a response shares them with the coordinator's state.
-func truncateStrings(v reflect.Value) {
-	switch v.Kind() {
-	case reflect.String:
-		v.SetString(v.String()[:min(v.Len(), maxString)])
-	case reflect.Struct:
-		for i := range v.NumField() {
-			if field := v.Field(i); field.CanSet() {
-				truncateStrings(field)
+// truncateGroupStrings reports whether r describes groups, and then cuts the strings that their
+// members have chosen. One member must not keep other clients from listing the groups.
+func truncateGroupStrings(r response) bool {
+	switch r := r.(type) {
+	case *kmsg.ListGroupsResponse:
+		for i := range r.Groups {
+			r.Groups[i].ProtocolType = truncated(r.Groups[i].ProtocolType)
+		}
+	case *kmsg.DescribeGroupsResponse:
+		for i := range r.Groups {
+			r.Groups[i].ProtocolType = truncated(r.Groups[i].ProtocolType)
+			r.Groups[i].Protocol = truncated(r.Groups[i].Protocol)
+		}
+	case *kmsg.ConsumerGroupDescribeResponse:
+		for _, g := range r.Groups {
+			for i, m := range g.Members {
+				if m.SubscribedTopicRegex != nil {
+					g.Members[i].SubscribedTopicRegex = new(truncated(*m.SubscribedTopicRegex))
+				}
 			}
 		}
-	case reflect.Pointer:
-		if !v.IsNil() {
-			copied := reflect.New(v.Type().Elem())
-			copied.Elem().Set(v.Elem())
-			truncateStrings(copied.Elem())
-			v.Set(copied)
-		}
-	case reflect.Slice:
-		if v.Len() > 0 && v.Type().Elem().Kind() != reflect.Uint8 {
-			v.Set(reflect.AppendSlice(reflect.Zero(v.Type()), v))
-			for i := range v.Len() {
-				truncateStrings(v.Index(i))
-			}
-		}
+	default:
+		return false
 	}
+	return true
+}
+
+func truncated(s string) string { return s[:min(len(s), maxString)] }
+
+// failOnLongString ends a connection whose response cannot be encoded. Kafka also closes the
+// connection of such a request.
+func (s *Session) failOnLongString() {
+	s.fail(fmt.Sprintf("cannot encode a response, because a string exceeds %d bytes; use shorter names", maxString))
 }

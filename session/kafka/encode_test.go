@@ -26,35 +26,48 @@ func (r lengthened) AppendTo(dst []byte) []byte {
 	return bytes.ReplaceAll(r.Request.AppendTo(dst), compact(placeholder), compact(tooLong))
 }
 
-func TestResponseTruncatesALongNameOfItsRequest(t *testing.T) {
-	play(t, func(s *scene) {
-		c := s.dial()
-		for _, others := range []int{0, maxInlineItems} {
-			r := &kmsg.MetadataRequest{Version: 9, Topics: []kmsg.MetadataRequestTopic{{Topic: new(placeholder)}}}
-			for i := range others {
-				r.Topics = append(r.Topics, kmsg.MetadataRequestTopic{Topic: new(fmt.Sprint("t", i))})
-			}
-			topics := c.call(lengthened{r}).(*kmsg.MetadataResponse).Topics
-			s.equal("topics", len(topics), 1+others)
-			s.equal("length of the name", len(*topics[0].Topic), maxString)
-			s.equal("error", topics[0].ErrorCode, wire.InvalidTopic)
+func TestLongNameEndsOnlyItsConnection(t *testing.T) {
+	metadata := func(others int) kmsg.Request {
+		r := &kmsg.MetadataRequest{Version: 9, Topics: []kmsg.MetadataRequestTopic{{Topic: new(placeholder)}}}
+		for i := range others {
+			r.Topics = append(r.Topics, kmsg.MetadataRequestTopic{Topic: new(fmt.Sprint("t", i))})
 		}
-
-		r := produce(one(0))
-		r.Topics = append(r.Topics, kmsg.ProduceRequestTopic{Topic: placeholder, Partitions: r.Topics[0].Partitions})
-		topics := c.call(lengthened{r}).(*kmsg.ProduceResponse).Topics
-		s.equal("error of the valid topic", topics[0].Partitions[0].ErrorCode, 0)
-		s.equal("length of the name", len(topics[1].Topic), maxString)
-	})
+		return r
+	}
+	produceAfter := func(batch []byte) kmsg.Request {
+		r := produceWide(batch)
+		r.Topics = append(r.Topics, kmsg.ProduceRequestTopic{Topic: placeholder, Partitions: produce(one(0)).Topics[0].Partitions})
+		return r
+	}
+	for name, r := range map[string]kmsg.Request{
+		"coordinator":     &kmsg.FindCoordinatorRequest{Version: 4, CoordinatorKeys: []string{placeholder}},
+		"small metadata":  metadata(0),
+		"large metadata":  metadata(maxInlineItems),
+		"produce":         produceAfter(keyed(0, "a")),
+		"invalid records": produceAfter(keyed(0, "a-")),
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, func(s *scene) {
+				c := s.createWide(1, compacted)
+				c.send(produce(one(0)), lengthened{r}, produce(one(0)))
+				c.wait(time.Second)
+				s.equal("answered requests", c.answered(), "[0]")
+				s.equal("reason in the log", strings.Contains(s.log.String(), "a string exceeds 32767 bytes"), true)
+				other := s.dial().call(produce(one(0))).(*kmsg.ProduceResponse)
+				s.equal("error of another client", other.Topics[0].Partitions[0].ErrorCode, 0)
+			})
+		})
+	}
 }
 
 func TestLongStringOfAGroupDoesNotFailOtherClients(t *testing.T) {
 	play(t, func(s *scene) {
-		joined := s.dial().callWithin(10*time.Second, lengthened{&kmsg.JoinGroupRequest{
-			Version: 7, Group: "g", InstanceID: new("i"), SessionTimeoutMillis: 60_000,
+		member := s.dial()
+		member.send(lengthened{&kmsg.JoinGroupRequest{
+			Version: 6, Group: "g", InstanceID: new("i"), SessionTimeoutMillis: 60_000,
 			ProtocolType: placeholder, Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range"}},
-		}}).(*kmsg.JoinGroupResponse)
-		s.equal("error of the join", joined.ErrorCode, 0)
+		}})
+		member.wait(10 * time.Second)
 
 		other := s.dial()
 		for _, version := range []int16{0, 4} {
@@ -66,17 +79,16 @@ func TestLongStringOfAGroupDoesNotFailOtherClients(t *testing.T) {
 	})
 }
 
-func TestTruncationLeavesSharedStringsIntact(t *testing.T) {
-	instance := tooLong
-	topics := []string{tooLong}
+func TestDescriptionTruncatesTheLongestPattern(t *testing.T) {
+	pattern := tooLong[:maxPattern]
 	r := &kmsg.ConsumerGroupDescribeResponse{Groups: []kmsg.ConsumerGroupDescribeResponseGroup{{
-		Members: []kmsg.ConsumerGroupDescribeResponseGroupMember{{InstanceID: &instance, SubscribedTopics: topics}},
+		Members: []kmsg.ConsumerGroupDescribeResponseGroupMember{{SubscribedTopicRegex: &pattern}},
 	}}}
 	frame := appendResponse([]byte("earlier"), &wire.Request{Key: int16(kmsg.ConsumerGroupDescribe)}, r)
-	if !bytes.HasPrefix(frame, []byte("earlier")) || bytes.Count(frame, []byte("x")) != 2*maxString {
+	if !bytes.HasPrefix(frame, []byte("earlier")) || bytes.Count(frame, []byte("x")) != maxString {
 		t.Errorf("the frame has %d bytes, and starts with %.20q", len(frame), frame)
 	}
-	if instance != tooLong || topics[0] != tooLong {
-		t.Errorf("the shared strings have %d and %d bytes", len(instance), len(topics[0]))
+	if len(pattern) != maxPattern {
+		t.Errorf("the member's own pattern has %d bytes", len(pattern))
 	}
 }

@@ -217,8 +217,14 @@ func (s *Session) finishProduce() {
 	}
 	if p.request.Acks != 0 {
 		s.peer.Lock()
-		p.pending = appendResponse(p.pending, &s.request, &p.response)
+		pending := appendResponse(p.pending, &s.request, &p.response)
+		if pending != nil {
+			p.pending = pending
+		}
 		s.peer.Outbox.Unlock() // nothing is staged
+		if pending == nil {
+			s.failOnLongString()
+		}
 	}
 	s.endProduce()
 }

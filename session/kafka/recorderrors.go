@@ -50,6 +50,9 @@ func (s *Session) respondWithRecordErrors() {
 		p.pending = append(p.pending, frame...)
 		s.peer.Outbox.Unlock() // nothing is staged
 		p.uncommitted = true   // the commit of the request's other batches has started without it
+		if frame == nil {
+			s.failOnLongString()
+		}
 		s.endProduce()
 	})
 }

@@ -248,6 +248,10 @@ func (s *Session) respond(r response) {
 }
 
 func (s *Session) sendResponse(frame []byte) {
+	if frame == nil {
+		s.failOnLongString()
+		return
+	}
 	s.peer.Replied()
 	if s.answered > 0 {
 		s.answered--
