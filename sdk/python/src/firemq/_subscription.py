@@ -115,7 +115,8 @@ class AsyncSubscription:
     unsubscribes. Several tasks may share a subscription; each message goes to one of them.
     """
 
-    def __init__(self, session: Session, consumer: Consumer) -> None:
+    # Session is not imported at run time. Without the quotes, inspect.signature() would fail.
+    def __init__(self, session: "Session", consumer: Consumer) -> None:  # noqa: UP037
         self._session = session
         self._consumer = consumer
         self._yielded_at = self._received_at = 0.0
