@@ -19,6 +19,8 @@ const (
 	syncDelay = 200 * time.Millisecond
 	// slowDisksTime exceeds the 20 s in which a node reports its disk, which precedes any handover.
 	slowDisksTime = 25 * time.Second
+	// handoverTime covers the 5 s from the report to the handover, and the fsyncs that delay its start.
+	handoverTime = 10 * time.Second
 
 	slowDiskLog    = "the disk is much slower"
 	hungDiskLog    = "the disk does not respond"
@@ -36,8 +38,8 @@ func slowDisk(c *campaign, n *node) func() {
 	handedOver := watchLogs(handoverLog, n)
 	disconnected := watchLogs(hungDiskLog, n)
 	restore := n.DelaySyncs(c, syncDelay)
-	// Several fsyncs in a row can outlast the election timeout, and depose the node before the report.
 	leads := c.awaitDiskReport(n, true).Leader == n.Name
+	reported := time.Now()
 	c.await("another node leads", func() error {
 		view, err := c.others(n)[0].status()
 		if err == nil && (view.Leader == n.Name || !view.Serving) {
@@ -45,8 +47,10 @@ func slowDisk(c *campaign, n *node) func() {
 		}
 		return err
 	})
-	if leads && !handedOver() {
-		c.Fatalf("%s led with a disk that was reported as slow, and lost an election instead of handing over", n.Name)
+	// A new segment of the Raft log takes three fsyncs in a row, which can outlast the election timeout.
+	// That may depose the node at any time before its handover is due.
+	if led := time.Since(reported); leads && led > handoverTime && !handedOver() {
+		c.Fatalf("%s led for %s with a disk that was reported as slow, and did not hand over", n.Name, led)
 	}
 	if disconnected() {
 		c.Fatalf("%s took its slow disk for a hung one", n.Name)
