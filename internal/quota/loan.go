@@ -23,6 +23,8 @@ const (
 	loanShare = 32
 	// startMessages is about how many messages a worker publishes before its first ack.
 	startMessages = 4
+	// recentCharges is the number of messages that an ack can be matched with.
+	recentCharges = 32
 )
 
 // loan is a client's credit in full spaces. Owner.mu guards it.
@@ -82,9 +84,16 @@ func (a *abandoned) inheritedBy(size int64) int64 {
 	return a.debt
 }
 
+// charge is the unpaid part of a message that was published on a loan.
+type charge struct {
+	loan  *loan
+	bytes int64
+}
+
 // loans are those of one owner. Owner.mu guards them.
 type loans struct {
-	list []*loan // by their latest use, oldest first
+	list   []*loan  // by their latest use, oldest first
+	recent []charge // oldest first
 	// expected is debt whose messages are not stored yet. unlent is recent growth from other writers.
 	// Freed bytes cancel that first, so that traffic which only passes through repays nothing.
 	expected, unlent int64
@@ -122,6 +131,7 @@ func (ls *loans) abandon(l *loan, target *Meter, size int64) {
 	l.open.Store(false)
 	l.debt = 0
 	ls.remove(l)
+	ls.recent = slices.DeleteFunc(ls.recent, func(c charge) bool { return c.loan == l })
 }
 
 func (ls *loans) remove(l *loan) {
@@ -136,6 +146,10 @@ func (ls *loans) charge(l *loan, bytes int64) {
 		ls.renew(l, l.space)
 		l.debt += bytes
 		ls.expected += bytes
+		if len(ls.recent) == recentCharges {
+			ls.recent = slices.Delete(ls.recent, 0, 1)
+		}
+		ls.recent = append(ls.recent, charge{l, bytes})
 	}
 }
 
@@ -155,9 +169,11 @@ func (ls *loans) note(change, maxUnlent int64) {
 	ls.repay(-change - cancelled)
 }
 
-// repay begins with the latest borrower, because a worker's ack closely follows its publish. Open loans
-// come first, so that no blocked flood takes the credit of a worker.
+// repay begins with the latest messages, because a worker's ack closely follows its publish. Older debt
+// comes after them, so that it does not take the credit of a worker that has published just before.
+// Open loans come first, so that no blocked flood takes that credit either.
 func (ls *loans) repay(amount int64) {
+	amount = ls.repayRecent(amount)
 	for _, openOnly := range [...]bool{true, false} {
 		for i := len(ls.list) - 1; i >= 0 && amount > 0; i-- {
 			if l := ls.list[i]; l.open.Load() || !openOnly {
@@ -167,10 +183,28 @@ func (ls *loans) repay(amount int64) {
 	}
 }
 
+// repayRecent returns the rest of an amount.
+func (ls *loans) repayRecent(amount int64) int64 {
+	for i := len(ls.recent) - 1; i >= 0 && amount > 0; i-- {
+		c := &ls.recent[i]
+		if !c.loan.open.Load() {
+			continue
+		}
+		part := min(amount, c.bytes)
+		c.bytes -= part
+		amount -= part - c.loan.repay(part)
+		if c.bytes == 0 {
+			ls.recent = slices.Delete(ls.recent, i, i+1)
+		}
+	}
+	return amount
+}
+
 // forgive clears the debts to a space whose reserve is whole again. Open loans stay open, so a worker
 // needs no stall each time that the space fills.
 func (ls *loans) forgive(s *Space) {
 	ls.expected, ls.unlent = 0, 0
+	ls.recent = slices.DeleteFunc(ls.recent, func(c charge) bool { return c.loan.space == s })
 	ls.list = slices.DeleteFunc(ls.list, func(l *loan) bool {
 		if l.space != s {
 			return false

@@ -258,37 +258,44 @@ func (m *pipelineModel) describe() string {
 	return text
 }
 
-func TestSimulationOfPipelines(t *testing.T) {
-	seeded.Each(t, 20, 300, func(t *testing.T, seed uint64) {
-		synctest.Test(t, func(t *testing.T) {
-			const patience = int(2 * time.Minute / simulationStep)
-			r := rand.New(rand.NewPCG(seed, 0))
-			m := newPipelineModel(t, r)
-			defer m.stop()
-			m.restart()
-			workersStart, restarts := r.IntN(2)*r.IntN(500), r.IntN(4)
-			for step, lastAck := 0, 0; step <= workersStart+500 || !m.drained(); step++ {
-				if restarts > 0 && r.IntN(500) == 0 {
-					restarts--
-					m.restart()
-				}
-				for _, i := range r.Perm(len(m.sources) + len(m.workers)) {
-					if i < len(m.sources) && step%m.sources[i].interval == 0 {
-						m.produce(m.sources[i])
-					} else if i >= len(m.sources) && step >= workersStart && m.work(m.workers[i-len(m.sources)]) {
-						lastAck = step
-					}
-				}
-				time.Sleep(simulationStep)
-				synctest.Wait()
-				if used := m.owner.current().whole.used.Load(); used > m.limit+Reserve(m.limit)+2*largestMessage {
-					t.Fatalf("the vhost exceeds its reserve: %s", m.describe())
-				}
-				if step-lastAck > patience {
-					t.Fatalf("the workers have stopped: %s", m.describe())
+func TestSimulationOfPipelines(t *testing.T) { seeded.Each(t, 20, 300, simulatePipelines) }
+
+// With these seeds, a later stage publishes between the publish and the ack of a worker.
+func TestSimulationOfInterleavedStages(t *testing.T) {
+	for _, seed := range []uint64{1182, 3528887772} {
+		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) { simulatePipelines(t, seed) })
+	}
+}
+
+func simulatePipelines(t *testing.T, seed uint64) {
+	synctest.Test(t, func(t *testing.T) {
+		const patience = int(2 * time.Minute / simulationStep)
+		r := rand.New(rand.NewPCG(seed, 0))
+		m := newPipelineModel(t, r)
+		defer m.stop()
+		m.restart()
+		workersStart, restarts := r.IntN(2)*r.IntN(500), r.IntN(4)
+		for step, lastAck := 0, 0; step <= workersStart+500 || !m.drained(); step++ {
+			if restarts > 0 && r.IntN(500) == 0 {
+				restarts--
+				m.restart()
+			}
+			for _, i := range r.Perm(len(m.sources) + len(m.workers)) {
+				if i < len(m.sources) && step%m.sources[i].interval == 0 {
+					m.produce(m.sources[i])
+				} else if i >= len(m.sources) && step >= workersStart && m.work(m.workers[i-len(m.sources)]) {
+					lastAck = step
 				}
 			}
-		})
+			time.Sleep(simulationStep)
+			synctest.Wait()
+			if used := m.owner.current().whole.used.Load(); used > m.limit+Reserve(m.limit)+2*largestMessage {
+				t.Fatalf("the vhost exceeds its reserve: %s", m.describe())
+			}
+			if step-lastAck > patience {
+				t.Fatalf("the workers have stopped: %s", m.describe())
+			}
+		}
 	})
 }
 
