@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -54,16 +55,29 @@ func truncateGroupStrings(r response) bool {
 		}
 	case *kmsg.ConsumerGroupDescribeResponse:
 		for _, g := range r.Groups {
-			for i, m := range g.Members {
-				if m.SubscribedTopicRegex != nil {
-					g.Members[i].SubscribedTopicRegex = new(truncated(*m.SubscribedTopicRegex))
-				}
+			for i := range g.Members {
+				truncateMember(&g.Members[i])
 			}
 		}
 	default:
 		return false
 	}
 	return true
+}
+
+// truncateMember leaves the coordinator's own values unchanged. A rack or a topic can exceed the limit
+// after a restart, because each invalid byte of UTF-8 is stored as three.
+func truncateMember(m *kmsg.ConsumerGroupDescribeResponseGroupMember) {
+	if m.SubscribedTopicRegex != nil {
+		m.SubscribedTopicRegex = new(truncated(*m.SubscribedTopicRegex))
+	}
+	if m.RackID != nil {
+		m.RackID = new(truncated(*m.RackID))
+	}
+	m.SubscribedTopics = slices.Clone(m.SubscribedTopics)
+	for i, topic := range m.SubscribedTopics {
+		m.SubscribedTopics[i] = truncated(topic)
+	}
 }
 
 func truncated(s string) string { return s[:min(len(s), maxString)] }

@@ -79,16 +79,16 @@ func TestLongStringOfAGroupDoesNotFailOtherClients(t *testing.T) {
 	})
 }
 
-func TestDescriptionTruncatesTheLongestPattern(t *testing.T) {
-	pattern := tooLong[:maxPattern]
+func TestDescriptionTruncatesTheStringsOfAMember(t *testing.T) {
+	pattern, rack, topics := tooLong[:maxPattern], tooLong, []string{tooLong}
 	r := &kmsg.ConsumerGroupDescribeResponse{Groups: []kmsg.ConsumerGroupDescribeResponseGroup{{
-		Members: []kmsg.ConsumerGroupDescribeResponseGroupMember{{SubscribedTopicRegex: &pattern}},
+		Members: []kmsg.ConsumerGroupDescribeResponseGroupMember{{SubscribedTopicRegex: &pattern, RackID: &rack, SubscribedTopics: topics}},
 	}}}
 	frame := appendResponse([]byte("earlier"), &wire.Request{Key: int16(kmsg.ConsumerGroupDescribe)}, r)
-	if !bytes.HasPrefix(frame, []byte("earlier")) || bytes.Count(frame, []byte("x")) != maxString {
+	if !bytes.HasPrefix(frame, []byte("earlier")) || bytes.Count(frame, []byte("x")) != 3*maxString {
 		t.Errorf("the frame has %d bytes, and starts with %.20q", len(frame), frame)
 	}
-	if len(pattern) != maxPattern {
-		t.Errorf("the member's own pattern has %d bytes", len(pattern))
+	if len(pattern) != maxPattern || rack != tooLong || topics[0] != tooLong {
+		t.Errorf("the member's own strings have %d, %d and %d bytes", len(pattern), len(rack), len(topics[0]))
 	}
 }
