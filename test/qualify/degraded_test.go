@@ -38,10 +38,14 @@ func slowDisk(c *campaign, n *node) func() {
 	handedOver := watchLogs(handoverLog, n)
 	disconnected := watchLogs(hungDiskLog, n)
 	restore := n.DelaySyncs(c, syncDelay)
-	leads := c.awaitDiskReport(n, true).Leader == n.Name
+	c.awaitDiskReport(n, true)
 	reported := time.Now()
+	var led time.Duration // since the report
 	c.await("another node leads", func() error {
 		view, err := c.others(n)[0].status()
+		if err == nil && view.Leader == n.Name {
+			led = time.Since(reported)
+		}
 		if err == nil && (view.Leader == n.Name || !view.Serving) {
 			return fmt.Errorf("the leader is %q, serving: %t", view.Leader, view.Serving)
 		}
@@ -49,7 +53,7 @@ func slowDisk(c *campaign, n *node) func() {
 	})
 	// A new segment of the Raft log takes three fsyncs in a row, which can outlast the election timeout.
 	// That may depose the node at any time before its handover is due.
-	if led := time.Since(reported); leads && led > handoverTime && !handedOver() {
+	if led > handoverTime && !handedOver() {
 		c.Fatalf("%s led for %s with a disk that was reported as slow, and did not hand over", n.Name, led)
 	}
 	if disconnected() {
@@ -62,17 +66,16 @@ func slowDisk(c *campaign, n *node) func() {
 	}
 }
 
-func (c *campaign) awaitDiskReport(n *node, slow bool) (view status.Cluster) {
+func (c *campaign) awaitDiskReport(n *node, slow bool) {
 	c.Helper()
-	c.await(fmt.Sprintf("disk_slow of %s is %t", n.Name, slow), func() (err error) {
-		view, err = c.others(n)[0].status()
+	c.await(fmt.Sprintf("disk_slow of %s is %t", n.Name, slow), func() error {
+		view, err := c.others(n)[0].status()
 		if err == nil && !slices.ContainsFunc(view.Nodes, func(x status.Node) bool { return x.Name == n.Name && x.DiskSlow == slow }) {
 			return fmt.Errorf("the nodes are %+v", view.Nodes)
 		}
 		return err
 	})
 	c.note("  disk_slow of %s is %t", n.Name, slow)
-	return view
 }
 
 // slowAllDisks leaves no better leader, so a handover would only disconnect the clients. It cannot
