@@ -84,7 +84,7 @@ func (a *abandoned) inheritedBy(size int64) int64 {
 	return a.debt
 }
 
-// charge is the unpaid part of a message that was published on a loan.
+// charge is the part of a message on a loan that no freed bytes have been matched with.
 type charge struct {
 	loan  *loan
 	bytes int64
