@@ -19,8 +19,6 @@ const (
 	syncDelay = 200 * time.Millisecond
 	// slowDisksTime exceeds the 20 s in which a node reports its disk, which precedes any handover.
 	slowDisksTime = 25 * time.Second
-	// handoverTime covers the 5 s from the report to the handover, and the fsyncs that delay its start.
-	handoverTime = 10 * time.Second
 
 	slowDiskLog    = "the disk is much slower"
 	hungDiskLog    = "the disk does not respond"
@@ -38,23 +36,17 @@ func slowDisk(c *campaign, n *node) func() {
 	handedOver := watchLogs(handoverLog, n)
 	disconnected := watchLogs(hungDiskLog, n)
 	restore := n.DelaySyncs(c, syncDelay)
-	c.awaitDiskReport(n, true)
-	reported := time.Now()
-	var led time.Duration // since the report
+	// Several fsyncs in a row can outlast the election timeout, and depose the node before the report.
+	leads := c.awaitDiskReport(n, true).Leader == n.Name
 	c.await("another node leads", func() error {
 		view, err := c.others(n)[0].status()
-		if err == nil && view.Leader == n.Name {
-			led = time.Since(reported)
-		}
 		if err == nil && (view.Leader == n.Name || !view.Serving) {
 			return fmt.Errorf("the leader is %q, serving: %t", view.Leader, view.Serving)
 		}
 		return err
 	})
-	// A new segment of the Raft log takes three fsyncs in a row, which can outlast the election timeout.
-	// That may depose the node at any time before its handover is due.
-	if led > handoverTime && !handedOver() {
-		c.Fatalf("%s led for %s with a disk that was reported as slow, and did not hand over", n.Name, led)
+	if leads && !handedOver() {
+		c.Fatalf("%s led with a disk that was reported as slow, and lost an election instead of handing over", n.Name)
 	}
 	if disconnected() {
 		c.Fatalf("%s took its slow disk for a hung one", n.Name)
@@ -66,16 +58,17 @@ func slowDisk(c *campaign, n *node) func() {
 	}
 }
 
-func (c *campaign) awaitDiskReport(n *node, slow bool) {
+func (c *campaign) awaitDiskReport(n *node, slow bool) (view status.Cluster) {
 	c.Helper()
-	c.await(fmt.Sprintf("disk_slow of %s is %t", n.Name, slow), func() error {
-		view, err := c.others(n)[0].status()
+	c.await(fmt.Sprintf("disk_slow of %s is %t", n.Name, slow), func() (err error) {
+		view, err = c.others(n)[0].status()
 		if err == nil && !slices.ContainsFunc(view.Nodes, func(x status.Node) bool { return x.Name == n.Name && x.DiskSlow == slow }) {
 			return fmt.Errorf("the nodes are %+v", view.Nodes)
 		}
 		return err
 	})
 	c.note("  disk_slow of %s is %t", n.Name, slow)
+	return view
 }
 
 // slowAllDisks leaves no better leader, so a handover would only disconnect the clients. It cannot
