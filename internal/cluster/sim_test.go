@@ -275,6 +275,8 @@ func (s *simulation) randomFault(n, other *simNode) {
 	case s.spared>>kind&1 != 0:
 	case kind == 0 && s.chance(3):
 		n.fuse = 2 // between the next write and its fsync
+	case kind == 0 && s.chance(2):
+		n.tearNextBatch()
 	case kind == 0:
 		n.fuse = 1 + s.rng.IntN(12)
 	case kind == 1 && n != other:
@@ -306,6 +308,7 @@ func (s *simulation) endFaults() {
 	for _, n := range s.nodes {
 		n.fuse, n.filler, n.fillerInodes = 0, 0, 0
 		n.diskError = nil
+		n.onChange = nil
 	}
 }
 

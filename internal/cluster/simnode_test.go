@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"math"
+	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"syscall"
@@ -38,6 +39,7 @@ type simNode struct {
 	inodes, fillerInodes int64             // as the previous two; 0 inodes is no limit
 	fuse                 int               // writes until the power fails; 0 is never
 	diskError            *vfs.DiskError    // may be nil
+	onChange             func(vfs.Op)      // observes the disk; may be nil
 	copies               map[string][]byte // earlier content of files
 	damagedEntry         uint64            // may have other data in this node's log; its files must not show that
 	limit                atomic.Pointer[capacity]
@@ -101,6 +103,18 @@ var errPower = errors.New("power failure")
 // simHome has small WAL segments, so that they are often replaced and recycled.
 func simHome(fsys vfs.FS) home { return home{fs: fsys, dir: "/", segmentBytes: 8 * simUnit} }
 
+// tearNextBatch cuts the power right after the next write of several sectors to the Raft log. Most
+// writes fit into one sector, which a power failure keeps or loses as a whole.
+func (n *simNode) tearNextBatch() {
+	const sector = 512
+	n.onChange = func(op vfs.Op) {
+		if op.Kind == vfs.OpWrite && op.Len > sector && filepath.Ext(op.Name) == ".wal" {
+			n.onChange = nil
+			n.fuse = 2
+		}
+	}
+}
+
 // home returns the node's directory on a disk that can fail.
 func (n *simNode) home() home {
 	mem := n.mem
@@ -110,6 +124,9 @@ func (n *simNode) home() home {
 		}
 		if n.fuse == 1 {
 			return errPower
+		}
+		if n.onChange != nil {
+			n.onChange(op)
 		}
 		n.fuse = max(0, n.fuse-1)
 		if n.diskError != nil {

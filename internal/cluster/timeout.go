@@ -100,3 +100,12 @@ func (c *core) sendHeartbeats() {
 		}
 	}
 }
+
+// sendHeartbeatsNow runs between two fsyncs of one write. A disk that completes each fsync within the
+// election timeout is slow, but not hung, and an election would replace a planned handover.
+func (c *core) sendHeartbeatsNow() {
+	c.sendHeartbeats()
+	if c.startSending != nil {
+		c.startSending()
+	}
+}

@@ -1,8 +1,15 @@
 package cluster
 
 import (
+	"fmt"
+	"slices"
 	"testing"
 	"time"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/firemq/firemq/internal/cluster/replica"
+	"github.com/firemq/firemq/internal/vfs"
 )
 
 func TestElectionTimeoutFollowsTheLoad(t *testing.T) {
@@ -38,5 +45,42 @@ func TestElectionTimeoutFollowsTheLoad(t *testing.T) {
 	long := timeoutPolicy{configured: time.Minute, needed: time.Minute}
 	if got := long.update(now, time.Hour, 0, true); got != time.Minute {
 		t.Errorf("a configured timeout of a minute became %v", got)
+	}
+}
+
+// A new segment of the Raft log takes three fsyncs. On a slow disk, their sum can exceed the election
+// timeout although each one is well below it.
+func TestFollowersHearFromTheLeaderBetweenItsFsyncs(t *testing.T) {
+	s := newSimulation(t, 1, threeNodes, map[string]int{})
+	s.workload = s.proposeRandomOp
+	s.settle()
+	leader := s.nodes[slices.IndexFunc(s.nodes, func(n *simNode) bool { return n.core.lease != nil })]
+	informed := map[uint64]bool{} // by follower, since the last fsync
+	leader.core.send = func(m *pb.Message) bool {
+		informed[m.GetTo()] = true
+		return s.send(leader, m)
+	}
+	segments := 0
+	leader.onChange = func(op vfs.Op) {
+		if op.Kind != vfs.OpSync && op.Kind != vfs.OpSyncDir {
+			return
+		}
+		if len(informed) != len(s.nodes)-1 {
+			t.Errorf("%d followers have received a message before the fsync of %s", len(informed), op.Name)
+		}
+		clear(informed)
+		if op.Kind == vfs.OpSyncDir {
+			segments++
+		}
+	}
+	for i := 0; segments < 3; i++ {
+		if i == 1000 {
+			t.Fatalf("the leader has started only %d segments", segments)
+		}
+		create := replica.Op{Kind: replica.Create, Name: fmt.Sprint("new-", i)}
+		s.propose(leader, leader.core.lease, s.history.encode(create, leader.core.lease.term))
+		for len(s.inFlight) > 0 {
+			s.deliver()
+		}
 	}
 }

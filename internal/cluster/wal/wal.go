@@ -47,6 +47,10 @@ type Options struct {
 
 // Log is an open log. One goroutine calls Save and Reset, and another one may call Release.
 type Log struct {
+	// BetweenSyncs, if not nil, is called by Save and Reset after each fsync of a new segment, so that
+	// the caller need not stay silent for several fsyncs in a row. It must not use the log.
+	BetweenSyncs func()
+
 	o Options
 
 	mu       sync.Mutex // guards all below; held during I/O
@@ -250,6 +254,7 @@ func (l *Log) startSegment() error {
 	if err = errors.Join(err, f.Close()); err != nil {
 		return err
 	}
+	l.notifySync()
 	if err := l.o.FS.Rename(path, l.o.path(h.name())); err != nil {
 		return err
 	}
@@ -258,8 +263,15 @@ func (l *Log) startSegment() error {
 	if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
 		return err
 	}
+	l.notifySync()
 	l.file, err = l.o.FS.OpenWrite(l.o.path(h.name()))
 	return err
+}
+
+func (l *Log) notifySync() {
+	if l.BetweenSyncs != nil {
+		l.BetweenSyncs()
+	}
 }
 
 // Reset discards all entries, after a snapshot with the given index has become the durable state.
