@@ -35,6 +35,7 @@ type loan struct {
 	size        int64 // of the message that has last needed a grant
 	failures    int   // how often it has been used up since it was last repaid
 	repaid      bool  // once in full, while it was open
+	lastResort  bool  // see grantLastResort
 }
 
 // room returns the part of the reserve that is left for the loan.
@@ -49,7 +50,11 @@ func (l *loan) room(s *Space) int64 {
 // Many loans can leave too little for a worker's start, so a few small messages may use the last quarter.
 func (l *loan) ceiling(s *Space, size int64) int64 {
 	const unknownSize = 1 << 10
-	return max(l.room(s)/2, min(startMessages*cmp.Or(size, unknownSize), s.startBytes(), s.room(allQuarters)/2))
+	ordinary := max(l.room(s)/2, min(startMessages*cmp.Or(size, unknownSize), s.startBytes(), s.room(allQuarters)/2))
+	if l.lastResort {
+		return max(ordinary, l.lastResortCeiling(s, size))
+	}
+	return ordinary
 }
 
 // covers reports whether the client may add to a debt, and closes a loan that is used up. The ceiling
@@ -105,6 +110,9 @@ func (ls *loans) grant(l *loan, w *waiter) {
 	l.size = w.size
 	step := max(l.room(w.space)/loanShare, w.size, w.space.startBytes())
 	l.limit = min(max(l.limit, l.debt)+step, l.ceiling(w.space, w.size))
+	if l.lastResort { // further steps would each need another stall
+		l.limit = l.ceiling(w.space, w.size)
+	}
 	l.open.Store(true)
 	if w.routed { // the client has published it while it had no loan
 		ls.charge(l, w.size)
@@ -215,6 +223,7 @@ func (ls *loans) forgive(s *Space) {
 		}
 		l.open.Store(false)
 		l.space, l.limit, l.failures, l.repaid = nil, 0, 0, false
+		l.lastResort = false
 		return true
 	})
 }

@@ -267,6 +267,14 @@ func TestSimulationOfInterleavedStages(t *testing.T) {
 	}
 }
 
+// With these seeds, floods take the shared part of the reserve after a restart, and a worker needs several
+// large messages for its first ack.
+func TestSimulationOfLargeResultsAfterARestart(t *testing.T) {
+	for _, seed := range []uint64{2324, 11689, 15906} {
+		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) { simulatePipelines(t, seed) })
+	}
+}
+
 func simulatePipelines(t *testing.T, seed uint64) {
 	synctest.Test(t, func(t *testing.T) {
 		const patience = int(2 * time.Minute / simulationStep)
@@ -352,6 +360,39 @@ func TestFloodGetsNothingWhileTheVHostShrinks(t *testing.T) {
 				t.Fatalf("the flood has added a message: %s", m.describe())
 			}
 			m.work(worker)
+			time.Sleep(simulationStep)
+			synctest.Wait()
+		}
+	})
+}
+
+// Each job looks like a stall, in which a flood can get a loan as the last resort.
+func TestSlowWorkerContinuesAmongManyFloods(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const floods, jobTime = 40, int(10 * time.Second / simulationStep)
+		m := &pipelineModel{t: t, limit: 2 << 20, conns: map[*modelConn]bool{}}
+		defer m.stop()
+		m.status = m.queue("status")
+		jobs, unread := m.queue("jobs"), m.queue("unread")
+		jobs.ready, jobs.bytes = slices.Repeat([]int64{50_000}, 60), 60*50_000
+		for range floods {
+			m.sources = append(m.sources, &modelSource{to: unread, size: 50_000, left: math.MaxInt})
+		}
+		worker := &modelWorker{
+			from: jobs, to: m.queue("results"), percent: 90, outputs: 1, steps: jobTime, prefetch: 3, perAck: 3, twoConnections: true,
+		}
+		m.workers = append(m.workers, worker)
+		m.restart()
+		for step, lastAck := 0, 0; !m.drained(); step++ {
+			if m.work(worker) {
+				lastAck = step
+			}
+			if lastAck > 0 { // the worker has repaid a loan
+				m.produce(m.sources[step%floods])
+			}
+			if step-lastAck > 30*jobTime {
+				t.Fatalf("the worker has stopped: %.300s", m.describe())
+			}
 			time.Sleep(simulationStep)
 			synctest.Wait()
 		}

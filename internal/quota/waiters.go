@@ -138,7 +138,7 @@ func (o *Owner) scheduleTick() {
 		return
 	}
 	for c, w := range o.waiting {
-		if w.kind == forNotice || w.mayBorrow(&c.loan) {
+		if w.kind == forNotice || w.mayBorrow(&c.loan) || w.mayUseLastResort(&c.loan) {
 			o.ticking = true
 			time.AfterFunc(tickLength, o.tick)
 			return
@@ -168,12 +168,22 @@ func (o *Owner) tick() {
 			next[s] = c
 		}
 	}
-	for s, c := range next {
-		o.loans.grant(&c.loan, o.waiting[c])
-		s.progress.measured = false
-		o.scheduleReview()
+	for s := range stalled {
+		if c := next[s]; c != nil {
+			o.lend(c)
+		} else {
+			o.grantLastResort(s)
+		}
 	}
 	o.scheduleTick()
+}
+
+// lend opens the loan of a waiting client. It requires o.mu.
+func (o *Owner) lend(c *Client) {
+	w := o.waiting[c]
+	o.loans.grant(&c.loan, w)
+	w.space.progress.measured = false
+	o.scheduleReview()
 }
 
 // borrowsBefore prefers small messages, because a worker's results are smaller than its jobs.
