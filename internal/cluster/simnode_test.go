@@ -35,13 +35,13 @@ type simNode struct {
 	clockError           time.Duration
 	mem                  *vfs.Mem
 	capacity             int64
-	filler               int64             // space that other programs use
-	inodes, fillerInodes int64             // as the previous two; 0 inodes is no limit
-	fuse                 int               // writes until the power fails; 0 is never
-	diskError            *vfs.DiskError    // may be nil
-	onChange             func(vfs.Op)      // observes the disk; may be nil
-	copies               map[string][]byte // earlier content of files
-	damagedEntry         uint64            // may have other data in this node's log; its files must not show that
+	filler               int64              // space that other programs use
+	inodes, fillerInodes int64              // as the previous two; 0 inodes is no limit
+	fuse                 int                // writes until the power fails; 0 is never
+	diskError            *vfs.DiskError     // may be nil
+	onChange             func(vfs.Op) error // precedes each change of the disk; may be nil
+	copies               map[string][]byte  // earlier content of files
+	damagedEntry         uint64             // may have other data in this node's log; its files must not show that
 	limit                atomic.Pointer[capacity]
 
 	simProcess
@@ -107,11 +107,12 @@ func simHome(fsys vfs.FS) home { return home{fs: fsys, dir: "/", segmentBytes: 8
 // writes fit into one sector, which a power failure keeps or loses as a whole.
 func (n *simNode) tearNextBatch() {
 	const sector = 512
-	n.onChange = func(op vfs.Op) {
+	n.onChange = func(op vfs.Op) error {
 		if op.Kind == vfs.OpWrite && op.Len > sector && filepath.Ext(op.Name) == ".wal" {
 			n.onChange = nil
 			n.fuse = 2
 		}
+		return nil
 	}
 }
 
@@ -126,7 +127,9 @@ func (n *simNode) home() home {
 			return errPower
 		}
 		if n.onChange != nil {
-			n.onChange(op)
+			if err := n.onChange(op); err != nil {
+				return err
+			}
 		}
 		n.fuse = max(0, n.fuse-1)
 		if n.diskError != nil {

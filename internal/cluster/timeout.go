@@ -101,9 +101,12 @@ func (c *core) sendHeartbeats() {
 	}
 }
 
-// sendHeartbeatsNow runs between two fsyncs of one write. A disk that completes each fsync within the
-// election timeout is slow, but not hung, and an election would replace a planned handover.
+// sendHeartbeatsNow runs between two fsyncs of one write. A disk that completes each fsync within
+// the election timeout is slow but not hung, and an election would replace a planned handover.
 func (c *core) sendHeartbeatsNow() {
+	if c.retrying { // a leader with a full disk must stay silent, so that another node takes over
+		return
+	}
 	c.sendHeartbeats()
 	if c.startSending != nil {
 		c.startSending()

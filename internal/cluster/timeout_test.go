@@ -3,6 +3,7 @@ package cluster
 import (
 	"fmt"
 	"slices"
+	"syscall"
 	"testing"
 	"time"
 
@@ -48,22 +49,41 @@ func TestElectionTimeoutFollowsTheLoad(t *testing.T) {
 	}
 }
 
-// A new segment of the Raft log takes three fsyncs. On a slow disk, their sum can exceed the election
-// timeout although each one is well below it.
-func TestFollowersHearFromTheLeaderBetweenItsFsyncs(t *testing.T) {
+// settledLeader returns a simulation without faults, and its leader.
+func settledLeader(t *testing.T) (*simulation, *simNode) {
 	s := newSimulation(t, 1, threeNodes, map[string]int{})
 	s.workload = s.proposeRandomOp
 	s.settle()
-	leader := s.nodes[slices.IndexFunc(s.nodes, func(n *simNode) bool { return n.core.lease != nil })]
+	return s, s.nodes[slices.IndexFunc(s.nodes, func(n *simNode) bool { return n.core.lease != nil })]
+}
+
+// createFilesUntil commits one new file after another.
+func (s *simulation) createFilesUntil(leader *simNode, done func() bool) {
+	for i := 0; !done(); i++ {
+		if i == 1000 {
+			s.t.Fatal("the Raft log has started too few segments")
+		}
+		for len(s.inFlight) > 0 {
+			s.deliver()
+		}
+		create := replica.Op{Kind: replica.Create, Name: fmt.Sprint("new-", i)}
+		s.propose(leader, leader.core.lease, s.history.encode(create, leader.core.lease.term))
+	}
+}
+
+// A new segment of the Raft log takes three fsyncs. On a slow disk, their sum can exceed the
+// election timeout although each one is well below it.
+func TestFollowersHearFromTheLeaderBetweenItsFsyncs(t *testing.T) {
+	s, leader := settledLeader(t)
 	informed := map[uint64]bool{} // by follower, since the last fsync
 	leader.core.send = func(m *pb.Message) bool {
 		informed[m.GetTo()] = true
 		return s.send(leader, m)
 	}
 	segments := 0
-	leader.onChange = func(op vfs.Op) {
+	leader.onChange = func(op vfs.Op) error {
 		if op.Kind != vfs.OpSync && op.Kind != vfs.OpSyncDir {
-			return
+			return nil
 		}
 		if len(informed) != len(s.nodes)-1 {
 			t.Errorf("%d followers have received a message before the fsync of %s", len(informed), op.Name)
@@ -72,15 +92,28 @@ func TestFollowersHearFromTheLeaderBetweenItsFsyncs(t *testing.T) {
 		if op.Kind == vfs.OpSyncDir {
 			segments++
 		}
+		return nil
 	}
-	for i := 0; segments < 3; i++ {
-		if i == 1000 {
-			t.Fatalf("the leader has started only %d segments", segments)
+	s.createFilesUntil(leader, func() bool { return segments == 3 })
+}
+
+func TestLeaderThatCannotStartASegmentStaysSilent(t *testing.T) {
+	s, leader := settledLeader(t)
+	renames := 0
+	leader.onChange = func(op vfs.Op) error {
+		if op.Kind == vfs.OpRename {
+			renames++
+			return syscall.ENOSPC
 		}
-		create := replica.Op{Kind: replica.Create, Name: fmt.Sprint("new-", i)}
-		s.propose(leader, leader.core.lease, s.history.encode(create, leader.core.lease.term))
-		for len(s.inFlight) > 0 {
-			s.deliver()
-		}
+		return nil
+	}
+	s.createFilesUntil(leader, func() bool { return leader.stalled })
+	leader.core.send = func(m *pb.Message) bool {
+		t.Errorf("the leader has sent %v while its disk is full", m.GetType())
+		return true
+	}
+	s.process(leader)
+	if renames != 2 {
+		t.Errorf("the leader has tried %d renames, want 2", renames)
 	}
 }
