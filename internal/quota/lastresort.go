@@ -2,12 +2,13 @@ package quota
 
 import "cmp"
 
-// Loans leave the last quarter of the reserve to clients that have proven to be workers. After a restart,
-// floods can use up the rest before any worker has reached its first ack. If a space with working
-// consumers has stalled for longestStall and no waiter may borrow, one waiter therefore gets a larger loan.
+// Large messages get loans from the last quarter of the reserve only if their client has repaid one.
+// After a restart, floods can use up the rest before any worker has reached its first ack. If a space
+// with working consumers has stalled for longestStall since its last grant, and no waiter may borrow,
+// one waiter therefore gets a larger loan.
 
-// lastResortCeiling is the ceiling of such a loan. Slow workers look like a stall, so an unproven client
-// gets only enough for a start, and leaves them an eighth of the reserve.
+// lastResortCeiling is the ceiling of such a loan. Slow workers look like a stall. A client that has
+// never repaid therefore gets only enough for a start, and leaves an eighth of the reserve.
 func (l *loan) lastResortCeiling(s *Space, size int64) int64 {
 	if l.repaid {
 		return s.room(allQuarters)
@@ -23,12 +24,16 @@ func (w *waiter) mayUseLastResort(l *loan) bool {
 	if w.kind != forReserve || l.open.Load() || s.working.Load() == 0 {
 		return false
 	}
+	// While the shared room is large, a flood's loan would lower the ceilings of slow workers.
+	if !l.repaid && s.room(sharedQuarters) > Reserve(s.limit.Load())/8 {
+		return false
+	}
 	return w.owed(l) <= l.lastResortCeiling(s, w.size)
 }
 
 // grantLastResort opens a loan in s if one is due.
 func (o *Owner) grantLastResort(s *Space) {
-	if s.progress.stalled < longestStall {
+	if s.progress.quiet < longestStall {
 		return
 	}
 	var chosen *Client
@@ -48,10 +53,10 @@ func (o *Owner) grantLastResort(s *Space) {
 	}
 	chosen.loan.lastResort = true
 	o.lend(chosen)
-	s.progress.stalled = 0 // the client has a whole stall in which to finish its job
 }
 
-// isLikelierWorker ignores failures, unlike borrowsBefore: a worker that needs several messages has the most.
+// isLikelierWorker differs from borrowsBefore, because a worker that needs several messages for
+// its first ack has more failures than a flood.
 func (o *Owner) isLikelierWorker(a, b *Client) bool {
 	if a.loan.repaid != b.loan.repaid {
 		return a.loan.repaid

@@ -35,7 +35,7 @@ type loan struct {
 	size        int64 // of the message that has last needed a grant
 	failures    int   // how often it has been used up since it was last repaid
 	repaid      bool  // once in full, while it was open
-	lastResort  bool  // see grantLastResort
+	lastResort  bool  // until it is used up; see grantLastResort
 }
 
 // room returns the part of the reserve that is left for the loan.
@@ -62,6 +62,7 @@ func (l *loan) ceiling(s *Space, size int64) int64 {
 func (l *loan) covers(s *Space, debt int64) bool {
 	if l.open.Load() && debt >= min(l.limit, l.ceiling(s, l.size)) {
 		l.open.Store(false)
+		l.lastResort = false
 		l.failures++
 	}
 	return l.open.Load()
@@ -233,6 +234,7 @@ type progress struct {
 	lowest   int64 // the least that the space has used since it was measured
 	measured bool  // false after a grant, whose growth is no stall
 	stalled  int   // ticks without a new lowest value
+	quiet    int   // the part of stalled since the last grant
 }
 
 // tick reports whether the space has stalled during the last tick.
@@ -240,11 +242,14 @@ func (p *progress) tick(used int64) bool {
 	switch {
 	case !p.measured:
 		p.lowest, p.measured = used, true
+		p.quiet = 0
 		return false
 	case used < p.lowest:
 		p.lowest, p.stalled = used, 0
+		p.quiet = 0
 		return false
 	}
 	p.stalled++
+	p.quiet++
 	return true
 }

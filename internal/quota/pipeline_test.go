@@ -267,8 +267,8 @@ func TestSimulationOfInterleavedStages(t *testing.T) {
 	}
 }
 
-// With these seeds, floods take the shared part of the reserve after a restart, and a worker needs several
-// large messages for its first ack.
+// With these seeds, floods take the shared part of the reserve after a restart, and a worker
+// needs several large messages for its first ack.
 func TestSimulationOfLargeResultsAfterARestart(t *testing.T) {
 	for _, seed := range []uint64{2324, 11689, 15906} {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) { simulatePipelines(t, seed) })
