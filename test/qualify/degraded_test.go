@@ -36,7 +36,7 @@ func slowDisk(c *campaign, n *node) func() {
 	handedOver := watchLogs(handoverLog, n)
 	disconnected := watchLogs(hungDiskLog, n)
 	restore := n.DelaySyncs(c, syncDelay)
-	// Several fsyncs in a row can outlast the election timeout, and depose the node before the report.
+	// A handover needs the report, so only a node that leads at that time must hand over.
 	leads := c.awaitDiskReport(n, true).Leader == n.Name
 	c.await("another node leads", func() error {
 		view, err := c.others(n)[0].status()
