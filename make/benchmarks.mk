@@ -3,6 +3,8 @@
 SECONDS_EACH = 0.5
 RUNS         = 12
 LIMIT        = 1.5
+# Of the mixed load and the backlogs. An odd number makes each median a measured value.
+LONG_ROUNDS  = 3
 
 .PHONY: bench bench-mixed bench-compare bench-growth bench-storm bench-federation scale bench-gate bench-allocs profile
 .PHONY: bench-backlog bench-bucket bench-compression bench-tiered bench-trash bench-trash-start pressure cluster-scale
@@ -27,9 +29,9 @@ bench: bench-packages
 bench-packages:
 	go test -run='^$$' -bench=. -benchmem ./...
 
-## Benchmark: Ten minutes of mixed load per broker; rewrites that part of BENCHMARKS.md (needs root)
+## Benchmark: Ten minutes of mixed load per broker, LONG_ROUNDS times; rewrites that part of BENCHMARKS.md (needs root)
 bench-mixed: oracle-next-deps
-	bench/run.sh mixed -publish
+	bench/run.sh mixed -publish -rounds $(LONG_ROUNDS)
 
 ## Benchmark: The run of bench/run.sh that rewrites the comparisons in BENCHMARKS.md
 bench-compare: oracle-next-deps mosquitto perftest kafka nats
@@ -39,9 +41,9 @@ bench-compare: oracle-next-deps mosquitto perftest kafka nats
 bench-ratios: nats .cache/bin/firemq-$(PREVIOUS)
 	bench/run.sh ratios -build base=.cache/bin/firemq-$(PREVIOUS) $(if $(PUBLISH),-publish) $(CASES)
 
-## Benchmark: Backlogs on a simulated cloud volume; rewrites that table of BENCHMARKS.md (needs root)
+## Benchmark: Backlogs on a simulated cloud volume, LONG_ROUNDS times; rewrites that table of BENCHMARKS.md (needs root)
 bench-backlog: oracle-next-deps
-	bench/run.sh backlog -publish
+	bench/run.sh backlog -publish -rounds $(LONG_ROUNDS)
 
 ## Benchmark: CPU time and stalls at ten times the usual sizes; rewrites that table of BENCHMARKS.md
 bench-growth:

@@ -86,26 +86,34 @@ func (s *settings) measureBacklogs(ctx context.Context, names []string) (all bac
 	fmt.Fprint(s.out, backlogHeading())
 	var errs []error
 	for _, c := range selected {
-		for _, name := range s.brokers {
-			if reason := s.skipReason(c, name); reason != "" {
-				fmt.Fprintf(s.out, backlogFormat, c.name, name, "skipped: "+reason)
-				continue
-			}
-			sample, err := s.runBacklogCase(ctx, c, name, s.volumesFor(c))
-			if ctx.Err() != nil {
-				return nil, errors.Join(context.Cause(ctx), err)
-			}
-			if err != nil {
-				cause, _, _ := strings.Cut(err.Error(), "\n")
-				fmt.Fprintf(s.out, backlogFormat, c.name, name, "failed: "+cause)
-				errs = append(errs, fmt.Errorf("%s on %s: %w", c.name, name, err))
-				continue
-			}
-			fmt.Fprintf(s.out, backlogFormat, c.name, name, sample.summarize(c))
-			all = append(all, sample)
+		samples, err := measureRounds(ctx, s, func(name string, _ int) ([]backlogSample, error) {
+			return s.takeBacklogTurn(ctx, c, name)
+		})
+		if ctx.Err() != nil {
+			return nil, err
 		}
+		if err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", c.name, err))
+		}
+		all = append(all, samples...)
 	}
 	return all, errors.Join(errs...)
+}
+
+// takeBacklogTurn prints one line. It returns no sample for a case that the broker skips.
+func (s *settings) takeBacklogTurn(ctx context.Context, c backlogCase, name string) ([]backlogSample, error) {
+	if reason := s.skipReason(c, name); reason != "" {
+		fmt.Fprintf(s.out, backlogFormat, c.name, name, "skipped: "+reason)
+		return nil, nil
+	}
+	sample, err := s.runBacklogCase(ctx, c, name, s.volumesFor(c))
+	if err != nil {
+		cause, _, _ := strings.Cut(err.Error(), "\n")
+		fmt.Fprintf(s.out, backlogFormat, c.name, name, "failed: "+cause)
+		return nil, err
+	}
+	fmt.Fprintf(s.out, backlogFormat, c.name, name, sample.summarize(c))
+	return []backlogSample{sample}, nil
 }
 
 // prepareVolumes precedes runs on volumes, in which all processes share all cores.

@@ -42,7 +42,7 @@ var figureNames = [figures]struct{ column, title string }{
 // minColdRead is the number of bytes read per byte below which a drain was served from memory.
 const minColdRead = 0.25
 
-// backlogSample is the result of one case on one broker.
+// backlogSample is the result of one case on one broker, in one round.
 type backlogSample struct {
 	name, broker string
 	backlog      int // MiB
@@ -96,8 +96,31 @@ func (s backlogSample) summarize(c backlogCase) string {
 	return strings.TrimRight(text.String()+"  "+s.note, " ")
 }
 
+// medians returns one sample for each case and broker, in which each figure is the median of the rounds.
+func (r backlogResults) medians() (medians backlogResults) {
+	for _, first := range r {
+		sameCell := func(s backlogSample) bool { return s.name == first.name && s.broker == first.broker }
+		if slices.ContainsFunc(medians, sameCell) {
+			continue
+		}
+		median := first
+		for f := range figures {
+			var values []float64
+			for _, s := range r {
+				if sameCell(s) {
+					values = append(values, s.values[f])
+				}
+			}
+			median.values[f] = benchstats.Median(values)
+		}
+		medians = append(medians, median)
+	}
+	return medians
+}
+
 // table has a column for each broker, and names a case only in its first row.
 func (r backlogResults) table() string {
+	r = r.medians()
 	titles := map[string]string{"firemq-cluster": "FireMQ, 3 nodes"}
 	header := []string{"Case", "Figure"}
 	var brokers []string

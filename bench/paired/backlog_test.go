@@ -88,3 +88,21 @@ func TestBacklogTable(t *testing.T) {
 		}
 	}
 }
+
+func TestBacklogFiguresAreMediansOfTheRounds(t *testing.T) {
+	var samples backlogResults
+	for broker, rates := range map[string][]float64{"firemq": {900, 100, 200}, "rabbitmq-quorum": {10, 30, 70}} {
+		for _, rate := range rates {
+			values := [figures]float64{messageRate: rate, byteRate: rate, peakMemory: 1000 - rate}
+			samples = append(samples, backlogSample{name: "beside-backlog", broker: broker, values: values})
+		}
+	}
+	for _, want := range []string{"| 200 |", "| 30.0 |", "| 800 |", "| 970 |"} {
+		if got := samples.table(); !strings.Contains(got, want) {
+			t.Errorf("no %q in:\n%s", want, got)
+		}
+	}
+	if got, want := volumeHeadline(nil, samples), "| Messages per second | 200 | 30 |"; !strings.Contains(got, want) {
+		t.Errorf("no %q in:\n%s", want, got)
+	}
+}

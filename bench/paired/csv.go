@@ -19,7 +19,7 @@ var (
 	backlogHeader = []string{"case", "broker", "backlog_mib", "messages_s", "mib_s", "p99_ms", "other_p99_ms",
 		"read_per_byte", "written_per_byte", "anonymous_mib", "full_percent", "other_persistent_p99_ms"}
 	mixedHeader = []string{"period", "broker", "end_s", "offered_s", "messages_s", "p99_ms", "waiting", "cores",
-		"memory_mib", "disk_mib", "disk_mib_s", "catch_up_s"}
+		"memory_mib", "disk_mib", "disk_mib_s", "catch_up_s", "round"}
 )
 
 // row is a line of a file of results.
@@ -96,7 +96,7 @@ func readBacklogs(file string) (samples backlogResults, err error) {
 func writeMixed(file string, samples mixedResults) error {
 	var rows []row
 	for _, s := range samples {
-		rows = append(rows, row{s.name, s.broker, s.second, s.values[:]})
+		rows = append(rows, row{s.name, s.broker, s.second, append(s.values[:], float64(s.round))})
 	}
 	return writeRows(file, mixedHeader, rows)
 }
@@ -104,7 +104,8 @@ func writeMixed(file string, samples mixedResults) error {
 func readMixed(file string) (samples mixedResults, err error) {
 	rows, err := readRows(file, mixedHeader)
 	for _, r := range rows {
-		samples = append(samples, mixedSample{r.name, r.broker, r.number, [gauges]float64(r.values)})
+		round := int(r.values[gauges])
+		samples = append(samples, mixedSample{r.name, r.broker, round, r.number, [gauges]float64(r.values)})
 	}
 	return samples, err
 }

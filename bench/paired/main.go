@@ -6,6 +6,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -107,7 +108,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return nil
 	})
 	brokers := f.String("brokers", "firemq,rabbitmq", "comma-separated `names`")
-	f.IntVar(&s.rounds, "rounds", 12, "rounds of each load")
+	f.IntVar(&s.rounds, "rounds", 12, "rounds of each load; the mixed load and backlog cases run once without this flag")
 	f.DurationVar(&s.turn, "turn", 400*time.Millisecond, "measured time of a turn")
 	f.DurationVar(&s.warmup, "warmup", warmup, "unmeasured time at the start of a turn, except for streams and Kafka")
 	f.Float64Var(&s.limit, "limit", 0, "fail if the first broker costs more than this multiple of another, beyond the error")
@@ -161,6 +162,9 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return errors.New("-round-trip must be positive, and cannot be combined with -publish")
 	}
 	s.brokers = strings.Split(*brokers, ",")
+	if *mixed || *backlog {
+		s.rounds = cmp.Or(s.explicitTiming(f).rounds, 1) // a round takes half an hour or more
+	}
 	switch {
 	case *probed != "":
 		return probe(*probed, os.Stdin, out)

@@ -26,35 +26,40 @@ const (
 
 // measureMixed runs the sustained mixed load on one broker after the other. It continues after a
 // broker that fails, and returns the samples of the others.
-func (s *settings) measureMixed(ctx context.Context) (all mixedResults, err error) {
+func (s *settings) measureMixed(ctx context.Context) (mixedResults, error) {
 	if err := s.prepareVolumes(); err != nil {
 		return nil, err
 	}
-	var errs []error
-	for _, name := range s.brokers {
-		var samples mixedResults
-		load := &workload{body: 4 << 10, run: func(t *backlogTrial) (err error) {
-			samples, err = runMixed(t)
-			return err
-		}}
-		size := s.scaledCount(mixedVolumeMiB)
-		if strings.Contains(name, "-cluster") {
-			size /= clusterSize
+	all, err := measureRounds(ctx, s, func(name string, round int) ([]mixedSample, error) {
+		samples, err := s.takeMixedTurn(ctx, name)
+		for i := range samples {
+			samples[i].round = round
 		}
-		v := s.cloudVolumes(max(volumeMiB, size))
-		_, err := s.runBacklogCase(ctx, backlogCase{workload: load, backlog: deadLettersMiB}, name, v)
 		fmt.Fprintln(s.out, samples.phases())
-		if ctx.Err() != nil {
-			return nil, errors.Join(context.Cause(ctx), err)
-		}
-		if err != nil {
-			errs = append(errs, fmt.Errorf("the mixed load on %s: %w", name, err))
-			continue
-		}
-		all = append(all, samples...)
+		return samples, err
+	})
+	if len(all) > 0 {
+		fmt.Fprint(s.out, mixedResults(all).table())
 	}
-	fmt.Fprint(s.out, all.table())
-	return all, errors.Join(errs...)
+	if err != nil {
+		err = fmt.Errorf("the mixed load: %w", err)
+	}
+	return all, err
+}
+
+// takeMixedTurn also returns the samples up to an error.
+func (s *settings) takeMixedTurn(ctx context.Context, name string) (samples mixedResults, err error) {
+	load := &workload{body: 4 << 10, run: func(t *backlogTrial) (err error) {
+		samples, err = runMixed(t)
+		return err
+	}}
+	size := s.scaledCount(mixedVolumeMiB)
+	if strings.Contains(name, "-cluster") {
+		size /= clusterSize
+	}
+	v := s.cloudVolumes(max(volumeMiB, size))
+	_, err = s.runBacklogCase(ctx, backlogCase{workload: load, backlog: deadLettersMiB}, name, v)
+	return samples, err
 }
 
 // mixedRun is the mixed load on one broker. The trial's backlog is the dead-letter queue.

@@ -88,7 +88,8 @@ func (r *mixedRun) read() (mixedReading, error) {
 // between returns the rates from one reading to another, and the gauges of the later one.
 func (r *mixedRun) between(name string, offered float64, from, to mixedReading) mixedSample {
 	seconds := (to.at - from.at).Seconds()
-	return mixedSample{name, r.broker.name, int(to.at.Round(time.Second).Seconds()), [gauges]float64{
+	second := int(to.at.Round(time.Second).Seconds())
+	return mixedSample{name: name, broker: r.broker.name, second: second, values: [gauges]float64{
 		offeredRate:   offered,
 		deliveredRate: float64(to.delivered-from.delivered) / seconds,
 		mixedP99:      milliseconds(to.p99),

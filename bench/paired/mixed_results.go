@@ -34,6 +34,7 @@ const seriesRow = "sample"
 // mixedSample describes a period of the mixed load.
 type mixedSample struct {
 	name, broker string
+	round        int
 	second       int // at which the period ended
 	values       [gauges]float64
 }
@@ -68,6 +69,45 @@ func (r mixedResults) only(broker, name string) mixedResults {
 	return slices.DeleteFunc(slices.Clone(r), func(s mixedSample) bool { return s.broker != broker || s.name != name })
 }
 
+// rounds splits the samples of one broker, in which those of a round are adjacent.
+func (r mixedResults) rounds() (rounds []mixedResults) {
+	for i, s := range r {
+		if i == 0 || s.round != r[i-1].round {
+			rounds = append(rounds, nil)
+		}
+		last := len(rounds) - 1
+		rounds[last] = append(rounds[last], s)
+	}
+	return rounds
+}
+
+// mixedFigure is a number that each round yields from its samples of one name.
+type mixedFigure struct {
+	samples string
+	value   func(mixedResults) float64
+}
+
+func peakOf(samples string, g gauge) mixedFigure {
+	return mixedFigure{samples, func(r mixedResults) float64 { return r.peak(g) }}
+}
+
+// sustainedWithin takes the limit of the p99 in ms.
+func sustainedWithin(limit float64) mixedFigure {
+	return mixedFigure{stepPhase, func(r mixedResults) float64 { return r.sustained(limit) }}
+}
+
+// cell formats the median of a broker's rounds. It is "none" if no step has met the figure's limit.
+func (r mixedResults) cell(broker string, f mixedFigure) string {
+	var values []float64
+	for _, round := range r.only(broker, f.samples).rounds() {
+		values = append(values, f.value(round))
+	}
+	if median := benchstats.Median(values); median > 0 {
+		return number(median, 2)
+	}
+	return "none"
+}
+
 func (r mixedResults) peak(g gauge) (v float64) {
 	for _, s := range r {
 		v = max(v, s.values[g])
@@ -96,7 +136,7 @@ func (r mixedResults) phases() string {
 		}
 		text.WriteByte('\n')
 	}
-	line(mixedHeader[0], mixedHeader[1], mixedHeader[csvLabels:])
+	line(mixedHeader[0], mixedHeader[1], mixedHeader[csvLabels:][:gauges])
 	for _, s := range r {
 		if s.name == seriesRow {
 			continue
@@ -111,58 +151,45 @@ func (r mixedResults) phases() string {
 }
 
 func (r mixedResults) table() string {
-	peak := func(g gauge) func(mixedResults) float64 {
-		return func(r mixedResults) float64 { return r.peak(g) }
-	}
-	within := func(limit float64) func(mixedResults) float64 {
-		return func(r mixedResults) float64 { return r.sustained(limit) }
-	}
 	rows := [][]string{{"Figure"}}
 	for _, b := range r.brokers() {
 		rows[0] = append(rows[0], mixedTitle(b))
 	}
 	for _, f := range []struct {
-		title, samples string
-		value          func(mixedResults) float64
+		title  string
+		figure mixedFigure
 	}{
-		{"Fixed rate, messages per second", steadyPhase, peak(offeredRate)},
-		{"Busy cores before the outage", steadyPhase, peak(busyCores)},
-		{"p99 before the outage, ms", steadyPhase, peak(mixedP99)},
-		{"p99 during the outage, ms", outagePhase, peak(mixedP99)},
-		{"p99 after the outage, ms", catchUpPhase, peak(mixedP99)},
-		{"Time to catch up, s", catchUpPhase, peak(catchUpTime)},
-		{"Highest step with a p99 within 20 ms", stepPhase, within(20)},
-		{"Highest step with a p99 within 100 ms", stepPhase, within(100)},
-		{"Highest step with a p99 within 1 s", stepPhase, within(1000)},
-		{"Highest delivery rate in a step", stepPhase, peak(deliveredRate)},
-		{"Highest disk traffic in a step, MiB/s", stepPhase, peak(diskTraffic)},
-		{"Peak anonymous memory, MiB", seriesRow, peak(mixedMemory)},
-		{"Peak disk use, MiB", seriesRow, peak(diskUse)},
+		{"Fixed rate, messages per second", peakOf(steadyPhase, offeredRate)},
+		{"Busy cores before the outage", peakOf(steadyPhase, busyCores)},
+		{"p99 before the outage, ms", peakOf(steadyPhase, mixedP99)},
+		{"p99 during the outage, ms", peakOf(outagePhase, mixedP99)},
+		{"p99 after the outage, ms", peakOf(catchUpPhase, mixedP99)},
+		{"Time to catch up, s", peakOf(catchUpPhase, catchUpTime)},
+		{"Highest step with a p99 within 20 ms", sustainedWithin(20)},
+		{"Highest step with a p99 within 100 ms", sustainedWithin(100)},
+		{"Highest step with a p99 within 1 s", sustainedWithin(1000)},
+		{"Highest delivery rate in a step", peakOf(stepPhase, deliveredRate)},
+		{"Highest disk traffic in a step, MiB/s", peakOf(stepPhase, diskTraffic)},
+		{"Peak anonymous memory, MiB", peakOf(seriesRow, mixedMemory)},
+		{"Peak disk use, MiB", peakOf(seriesRow, diskUse)},
 	} {
 		row := []string{f.title}
 		for _, b := range r.brokers() {
-			row = append(row, numberOrNone(f.value(r.only(b, f.samples))))
+			row = append(row, r.cell(b, f.figure))
 		}
 		rows = append(rows, row)
 	}
 	return benchstats.Table(rows)
 }
 
-// numberOrNone formats a figure of the mixed load, which is 0 if no step has met its limit.
-func numberOrNone(v float64) string {
-	if v > 0 {
-		return number(v, 2)
-	}
-	return "none"
-}
-
-// plot returns an SVG image with a chart for each of four gauges.
+// plot returns an SVG image with a chart for each of four gauges. It shows the first round, because
+// medians would hide the stalls.
 func (r mixedResults) plot() string {
 	chart := func(title, unit string, g gauge) plot.Lines {
 		c := plot.Lines{Title: title, X: "minutes", Y: unit}
 		for _, b := range r.brokers() {
 			line := plot.Line{Name: mixedTitle(b)}
-			for _, s := range r.only(b, seriesRow) {
+			for _, s := range r.only(b, seriesRow).rounds()[0] {
 				line.X = append(line.X, float64(s.second)/60)
 				line.Y = append(line.Y, s.values[g])
 			}

@@ -43,6 +43,41 @@ func TestSustainedStepDeliversItsRateInTime(t *testing.T) {
 	}
 }
 
+// The peak of all rounds together would publish each broker's best rate and worst memory.
+func TestMixedFiguresAreMediansOfTheRounds(t *testing.T) {
+	var written mixedResults
+	for round, c := range []struct{ rate, memory float64 }{{4000, 90}, {1000, 700}, {2000, 80}} {
+		add := func(name string, values [gauges]float64) {
+			written = append(written, mixedSample{name: name, broker: "firemq-quorum", round: round + 1, values: values})
+		}
+		add(stepPhase, [gauges]float64{offeredRate: 500, deliveredRate: 500, mixedP99: 50})
+		add(stepPhase, [gauges]float64{offeredRate: c.rate, deliveredRate: c.rate, mixedP99: 50})
+		add(seriesRow, [gauges]float64{mixedMemory: 10})
+		add(seriesRow, [gauges]float64{mixedMemory: c.memory})
+	}
+	file := filepath.Join(t.TempDir(), mixedFile)
+	if err := writeMixed(file, written); err != nil {
+		t.Fatal(err)
+	}
+	samples, err := readMixed(file)
+	if err != nil || !slices.Equal(samples, written) {
+		t.Fatalf("read %v: %v", samples, err)
+	}
+	for _, text := range []string{samples.table(), volumeHeadline(samples, nil)} {
+		for _, want := range []string{"within 100 ms | 2,000 |", "Peak anonymous memory, MiB | 90 |"} {
+			if !strings.Contains(text, want) {
+				t.Errorf("no %q in:\n%s", want, text)
+			}
+		}
+	}
+	if want := "within 20 ms | none |"; !strings.Contains(samples.table(), want) {
+		t.Errorf("no %q in:\n%s", want, samples.table())
+	}
+	if samples.plot() != samples.rounds()[0].plot() {
+		t.Error("the plot is not that of the first round")
+	}
+}
+
 func TestAppDetectsWrongDeliveries(t *testing.T) {
 	body := func(sequence uint32) []byte {
 		b := make([]byte, 100)
@@ -110,6 +145,11 @@ func TestMixedLoadRuns(t *testing.T) {
 	samples, err := readMixed(filepath.Join(dir, mixedFile))
 	if err != nil || len(samples.brokers()) != 2 || samples.only("firemq-quorum", outagePhase).peak(waiting) == 0 {
 		t.Errorf("%v: %s", err, out)
+	}
+	for _, broker := range samples.brokers() {
+		if rounds := samples.only(broker, steadyPhase).rounds(); len(rounds) != 2 {
+			t.Errorf("%s has %d rounds, want 2", broker, len(rounds))
+		}
 	}
 	if lines := strings.Count(readText(filepath.Join(dir, mixedPlotFile)), "<polyline"); lines != 8 {
 		t.Errorf("the plot has %d lines, want four for each broker", lines)

@@ -216,7 +216,7 @@ func (s *settings) publishBacklogs(ctx context.Context, names []string) error {
 	if err != nil {
 		return err
 	}
-	machine, err := s.describeMachine(fmt.Sprintf("in one run with a quiet period of %g s", s.quiet.Seconds()))
+	machine, err := s.describeMachine(fmt.Sprintf("%s with a quiet period of %g s", s.describeRounds(), s.quiet.Seconds()))
 	if err != nil {
 		return err
 	}
@@ -238,7 +238,7 @@ func (s *settings) publishBacklogs(ctx context.Context, names []string) error {
 // saveMixed runs the mixed load, and writes its samples and its plot into dir. It also writes the
 // old samples of the brokers that it does not measure, or that fail.
 func (s *settings) saveMixed(ctx context.Context, dir string, old mixedResults) error {
-	machine, err := s.describeMachine("in one run")
+	machine, err := s.describeMachine(s.describeRounds())
 	if err != nil {
 		return err
 	}

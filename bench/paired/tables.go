@@ -180,8 +180,9 @@ func (r results) headline() string {
 
 // volumeHeadline has the README's figures on the simulated volume. Both columns confirm after fsync.
 func volumeHeadline(mixed mixedResults, backlogs backlogResults) string {
-	sustained := func(broker string) string { return numberOrNone(mixed.only(broker, stepPhase).sustained(100)) }
-	peakMemory := func(broker string) string { return numberOrNone(mixed.only(broker, seriesRow).peak(mixedMemory)) }
+	sustained := func(broker string) string { return mixed.cell(broker, sustainedWithin(100)) }
+	peakMemory := func(broker string) string { return mixed.cell(broker, peakOf(seriesRow, mixedMemory)) }
+	backlogs = backlogs.medians()
 	besideBacklog := func(broker string) string {
 		i := slices.IndexFunc(backlogs, func(s backlogSample) bool { return s.name == "beside-backlog" && s.broker == broker })
 		if i < 0 {
