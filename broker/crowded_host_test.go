@@ -26,7 +26,8 @@ type crowdHost struct {
 	disk      *vfs.Mem
 	capacity  atomic.Int64 // what other programs leave of the disk
 	syncs     vfs.Gate
-	stallNext atomic.Bool // the next sync of a segment waits at syncs
+	stallNext atomic.Bool            // the journal writer's next sync waits at syncs
+	written   atomic.Pointer[string] // the segment of the latest write
 	failure   atomic.Pointer[func(vfs.Op) error]
 	fatal     atomic.Bool
 
@@ -51,14 +52,23 @@ func newCrowdHost(t *testing.T, hasTrash bool, trashBytes int64) *crowdHost {
 func (h *crowdHost) freeSpace() int64 { return h.capacity.Load() - h.disk.Used() }
 
 func (h *crowdHost) checkOperation(op vfs.Op) error {
-	// Other files must not take the stall: the journal prepares a spare file whenever a segment begins.
-	if op.Kind == vfs.OpSync && isSimSegment(op.Name) && h.stallNext.Swap(false) {
+	if op.Kind == vfs.OpWrite && isSimSegment(op.Name) {
+		h.written.Store(&op.Name)
+	}
+	if h.isCommit(op) && h.stallNext.Swap(false) {
 		_ = h.syncs.Check(op) // it only waits
 	}
 	if f := h.failure.Load(); f != nil {
 		return (*f)(op)
 	}
 	return nil
+}
+
+// isCommit tells the sync of the journal's writer from those of other goroutines. When a segment
+// begins, they prepare a spare file and truncate the previous segment.
+func (h *crowdHost) isCommit(op vfs.Op) bool {
+	written := h.written.Load()
+	return op.Kind == vfs.OpSync && written != nil && *written == op.Name
 }
 
 func (c *crowd) start() {
