@@ -17,7 +17,9 @@ func (n *dirNode) squeeze(room int64) {
 	n.room.Store(room)
 	n.b.trash.enforce()
 	n.room.Store(1 << 40)
-	n.b.trash.sample()
+	// The trash's goroutine may have seen the small room too. This waits for the end of its pass,
+	// because a crash during an eviction leaves only a lower bound of the loss.
+	n.b.trash.enforce()
 }
 
 func (n *dirNode) undo(name string, id uint64) (done int, missing string) {
