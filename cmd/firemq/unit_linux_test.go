@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
 	"regexp"
 	"slices"
 	"strconv"
@@ -118,6 +119,10 @@ func TestUnitReloadsWithSIGHUP(t *testing.T) {
 	if !strings.HasPrefix(command, "/bin/sh ") {
 		t.Fatalf("%q needs a program that may be missing", command)
 	}
+	// Under nohup, a child inherits the ignored signal, unless its parent handles it.
+	hangups := make(chan os.Signal, 1)
+	signal.Notify(hangups, syscall.SIGHUP)
+	defer signal.Stop(hangups)
 	service := exec.Command("cat")
 	input := must.Get(service.StdinPipe())(t)
 	must.Succeed(t, service.Start())
