@@ -69,7 +69,7 @@ type broker struct {
 	cores, clientCores string // as for taskset
 	unsupported        string // a group of loads that it cannot run although it has their port
 	jetStream          bool   // it runs jetStreamLoads, and has no AMQP port
-	syncfs             bool   // its confirms flush the whole file system
+	syncfs             bool   // its confirms can flush the whole file system
 
 	topic    string // of the current Kafka load, from its first turn on
 	oldTopic string // deleted when the next load creates its topic

@@ -30,7 +30,7 @@ const (
 var guarantees = map[string]guarantee{
 	"firemq":                  {localFsync, localFsync},
 	"firemq-early":            {localFsync, noWait},
-	"lavinmq":                 {"`syncfs`", noWait},
+	"lavinmq":                 {"`msync`", noWait},
 	"rabbitmq":                {"no fsync", noWait},
 	"rabbitmq-quorum":         {localFsync, localFsync},
 	"firemq-cluster":          {majorityFsync, majorityFsync},

@@ -25,7 +25,8 @@ func (s *settings) lavinVersion(ctx context.Context) (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
-// lavinMQ needs tcp_nodelay, without which small windows wait for delayed TCP acks.
+// lavinMQ sets tcp_nodelay, which is off before LavinMQ 2.11. Small windows would otherwise wait
+// for delayed TCP acks.
 func lavinMQ(ctx context.Context, s *settings, b *broker) error {
 	b.listeners = []port{amqpPort, tlsPort, mqttPort}
 	b.unsupported = "amqp10"
