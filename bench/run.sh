@@ -10,9 +10,9 @@
 #   bench/run.sh growth [CASE...]     each kind of object at its usual size and at ten times that
 #   bench/run.sh growth -publish      all or the named growth cases; rewrites their rows in BENCHMARKS.md
 #   bench/run.sh backlog [CASE...]    backlogs on a simulated cloud volume; needs root, or -dir DIR
-#   bench/run.sh backlog -publish     the default or the named cases; rewrites their rows in BENCHMARKS.md
+#   bench/run.sh backlog -publish     three rounds of the default or the named cases; rewrites their rows in BENCHMARKS.md
 #   bench/run.sh mixed [FLAG...]      ten minutes of mixed load per broker, on that volume
-#   bench/run.sh mixed -publish       the same; rewrites the columns and the plots of all or the -brokers
+#   bench/run.sh mixed -publish       three rounds of it; rewrites the columns and the plots of all or the -brokers
 #   bench/run.sh ratios [CASE...]     the costs of replication and of bulk load, beside BASE; needs root
 #   bench/run.sh ratios -publish      all or the named ratio cases; rewrites their rows in BENCHMARKS.md
 #   bench/run.sh tables               rewrites the documents from bench/results

@@ -3,7 +3,7 @@
 SECONDS_EACH = 0.5
 RUNS         = 12
 LIMIT        = 1.5
-# Of the mixed load and the backlogs. An odd number makes each median a measured value.
+# Of the mixed load and the backlogs. It must be odd and at least 3, so that each median is a measured value.
 LONG_ROUNDS  = 3
 
 .PHONY: bench bench-mixed bench-compare bench-growth bench-storm bench-federation scale bench-gate bench-allocs profile

@@ -73,8 +73,8 @@ func describeBacklogCases() string {
 	return text.String()
 }
 
-// measureBacklogs continues after a case that fails. It prints only while nothing is mounted,
-// because a closed pipe ends the process.
+// measureBacklogs continues after a case that fails, and returns the samples of the complete cases.
+// It prints only while nothing is mounted, because a closed pipe ends the process.
 func (s *settings) measureBacklogs(ctx context.Context, names []string) (all backlogResults, err error) {
 	selected, err := findBacklogCases(names)
 	if err != nil {
@@ -89,13 +89,17 @@ func (s *settings) measureBacklogs(ctx context.Context, names []string) (all bac
 		samples, err := measureRounds(ctx, s, func(name string, _ int) ([]backlogSample, error) {
 			return s.takeBacklogTurn(ctx, c, name)
 		})
+		if err == nil {
+			all = append(all, samples...)
+			continue
+		}
+		errs = append(errs, fmt.Errorf("%s: %w", c.name, err))
 		if ctx.Err() != nil {
-			return nil, err
+			break
 		}
-		if err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", c.name, err))
-		}
-		all = append(all, samples...)
+	}
+	if s.rounds > 1 && len(all) > 0 {
+		fmt.Fprintf(s.out, "\nMedians of %d rounds:\n%s", s.rounds, all.table())
 	}
 	return all, errors.Join(errs...)
 }

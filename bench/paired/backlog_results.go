@@ -118,17 +118,33 @@ func (r backlogResults) medians() (medians backlogResults) {
 	return medians
 }
 
+// cases returns the names of the measured cases, in the order of the table.
+func (r backlogResults) cases() (names []string) {
+	for _, c := range backlogCases {
+		if slices.ContainsFunc(r, func(s backlogSample) bool { return s.name == c.name }) {
+			names = append(names, c.name)
+		}
+	}
+	return names
+}
+
+func (r backlogResults) brokers() (names []string) {
+	for _, s := range r {
+		if !slices.Contains(names, s.broker) {
+			names = append(names, s.broker)
+		}
+	}
+	return names
+}
+
 // table has a column for each broker, and names a case only in its first row.
 func (r backlogResults) table() string {
 	r = r.medians()
 	titles := map[string]string{"firemq-cluster": "FireMQ, 3 nodes"}
 	header := []string{"Case", "Figure"}
-	var brokers []string
-	for _, s := range r {
-		if !slices.Contains(brokers, s.broker) {
-			brokers = append(brokers, s.broker)
-			header = append(header, cmp.Or(titles[s.broker], brokerTitles[s.broker], s.broker))
-		}
+	brokers := r.brokers()
+	for _, broker := range brokers {
+		header = append(header, cmp.Or(titles[broker], brokerTitles[broker], broker))
 	}
 	rows := [][]string{header}
 	for _, c := range backlogCases {

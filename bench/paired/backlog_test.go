@@ -3,10 +3,14 @@
 package main
 
 import (
+	"io"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/firemq/firemq/internal/tier"
 )
 
 func TestPercentileCountsDueMessages(t *testing.T) {
@@ -104,5 +108,35 @@ func TestBacklogFiguresAreMediansOfTheRounds(t *testing.T) {
 	}
 	if got, want := volumeHeadline(nil, samples), "| Messages per second | 200 | 30 |"; !strings.Contains(got, want) {
 		t.Errorf("no %q in:\n%s", want, got)
+	}
+}
+
+func TestPublishedBacklogsKeepTheirPeers(t *testing.T) {
+	t.Chdir(t.TempDir())
+	if err := os.MkdirAll(resultsDir, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	old := backlogResults{{name: "steady", broker: "firemq"}, {name: "steady", broker: "rabbitmq"}}
+	if err := writeBacklogs(filepath.Join(resultsDir, backlogFile), old); err != nil {
+		t.Fatal(err)
+	}
+	err := run(t.Context(), []string{"-backlog", "-publish", "-brokers", "firemq", "steady"}, io.Discard)
+	if err == nil || !strings.Contains(err.Error(), "must include rabbitmq") {
+		t.Errorf("error: %v", err)
+	}
+}
+
+func TestAFailedBacklogCaseKeepsTheCompleteOnes(t *testing.T) {
+	tier.Load(t)
+	dir := t.TempDir()
+	if _, err := readDevice(dir); err != nil {
+		t.Skip(err)
+	}
+	// The case of delays skips a broker that is not FireMQ, and the other case fails to start it.
+	out, err := buildPaired(t)("-backlog", "-brokers", "firemq,rabbitmq", "-rabbitmq", filepath.Join(dir, "missing"),
+		"-scale", "0.01", "-dir", dir, "cold-single", "delays")
+	_, medians, _ := strings.Cut(out, "Medians of 2 rounds")
+	if err == nil || !strings.Contains(medians, "`delays`") || strings.Contains(medians, "`cold-single`") {
+		t.Errorf("%v: %s", err, out)
 	}
 }

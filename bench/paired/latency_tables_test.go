@@ -51,7 +51,7 @@ func TestEachLatencyIsPublishedOnce(t *testing.T) {
 	for load, inLatencyTable := range map[string]bool{"window-1": true, "window-10": false} {
 		r := slices.Concat(latencyRounds(load, "firemq", 7), latencyRounds(load, "lavinmq", 3))
 		table, wins := r.table("amqp", latency), r.wins(latency)
-		if strings.Contains(table, "| p50, ms | 7.0 | 3.0 |") == inLatencyTable || strings.Contains(wins, "p50") == inLatencyTable {
+		if strings.Contains(table, "| p50, ms | 7.0 | 3.0 |") == inLatencyTable {
 			t.Errorf("%s:\n%s\n%s", load, table, wins)
 		}
 		if !strings.Contains(wins, "CPU") {
@@ -64,7 +64,22 @@ func TestWinsIncludeTheLatencyTables(t *testing.T) {
 	latency := slices.Concat(latencyRounds("window-1", "firemq", 4), latencyRounds("window-1", "firemq-early", 1),
 		latencyRounds("window-1", "lavinmq", 2))
 	wins := results{}.wins(latency)
-	if !strings.Contains(wins, "| Window 1 | p50 | LavinMQ 2.0× ±0% |\n") || strings.Contains(wins, "early") {
+	if !strings.Contains(wins, "| Window 1 | p50 | LavinMQ 2.00× ±0% |\n") || strings.Contains(wins, "early") {
 		t.Errorf("the peer beats only the default:\n%s", wins)
+	}
+}
+
+func TestAWinInEitherRunIsListedOnce(t *testing.T) {
+	run := func(peerMS float64) results {
+		return slices.Concat(latencyRounds("window-1", "firemq", 6), latencyRounds("window-1", "lavinmq", peerMS))
+	}
+	for want, c := range map[string]struct{ cost, latency results }{
+		"| Window 1, only in its run for CPU time | p50 | LavinMQ 2.00× ±0% |": {run(3), run(6)},
+		"| Window 1 | p50 | LavinMQ 3.00× ±0% |":                               {run(3), run(2)},
+		"| Window 1 | p50 | LavinMQ 2.00× ±0% |":                               {run(3), nil},
+	} {
+		if wins := c.cost.wins(c.latency); !strings.Contains(wins, want) || strings.Count(wins, "| p50 |") != 1 {
+			t.Errorf("want only the p50 row %q:\n%s", want, wins)
+		}
 	}
 }

@@ -37,7 +37,7 @@ func stateMachineOnce(sections map[string]string) {
 		sections[name] = flushText.ReplaceAllString(strings.ReplaceAll(text, machine[0], "."), "")
 	}
 	span := slices.Compact([]string{number(slices.Min(times), 2), number(slices.Max(times), 2)})
-	sections["machine"] = fmt.Sprintf("Unless a table says otherwise, it was measured with %s.\n"+
+	sections["machine"] = fmt.Sprintf("A \"Measured on\" line that names no machine stands for %s.\n"+
 		"On the %s file system, overwriting 4 KiB and calling fdatasync took a median of %s ms.\n",
 		machine[1], flush[1], strings.Join(span, " to "))
 }

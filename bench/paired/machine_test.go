@@ -18,7 +18,7 @@ func TestOnlyAnotherMachineIsRepeated(t *testing.T) {
 		"amqp":  "Measured at commit abc.\nTable\n",
 		"mqtt":  "Measured at commit abc.\nTable\n",
 		"kafka": run(16, "3.0"),
-		"machine": "Unless a table says otherwise, it was measured with 2 cores of an X, Linux 7.3.0 and go1.26.8.\n" +
+		"machine": "A \"Measured on\" line that names no machine stands for 2 cores of an X, Linux 7.3.0 and go1.26.8.\n" +
 			"On the ext4 file system, overwriting 4 KiB and calling fdatasync took a median of 0.11 to 0.25 ms.\n",
 	} {
 		if sections[name] != want {

@@ -6,7 +6,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -108,7 +107,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return nil
 	})
 	brokers := f.String("brokers", "firemq,rabbitmq", "comma-separated `names`")
-	f.IntVar(&s.rounds, "rounds", 12, "rounds of each load; the mixed load and backlog cases run once without this flag")
+	f.IntVar(&s.rounds, "rounds", 12, "rounds of each load; without this flag, the mixed load and backlog cases run once, or three times with -publish")
 	f.DurationVar(&s.turn, "turn", 400*time.Millisecond, "measured time of a turn")
 	f.DurationVar(&s.warmup, "warmup", warmup, "unmeasured time at the start of a turn, except for streams and Kafka")
 	f.Float64Var(&s.limit, "limit", 0, "fail if the first broker costs more than this multiple of another, beyond the error")
@@ -146,7 +145,13 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if err := f.Parse(args); err != nil {
 		return err
 	}
-	if s.rounds < 2 || s.turn <= 0 {
+	if *mixed || *backlog {
+		rounds, err := longRounds(s.explicitTiming(f).rounds, *publish)
+		if err != nil {
+			return err
+		}
+		s.rounds = rounds
+	} else if s.rounds < 2 || s.turn <= 0 {
 		return errors.New("an error estimate needs at least 2 rounds and a positive turn")
 	}
 	if !(s.scale > 0) || s.repeats < 1 || !(s.rate >= 0) {
@@ -162,9 +167,6 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 		return errors.New("-round-trip must be positive, and cannot be combined with -publish")
 	}
 	s.brokers = strings.Split(*brokers, ",")
-	if *mixed || *backlog {
-		s.rounds = cmp.Or(s.explicitTiming(f).rounds, 1) // a round takes half an hour or more
-	}
 	switch {
 	case *probed != "":
 		return probe(*probed, os.Stdin, out)

@@ -96,16 +96,49 @@ func sustainedWithin(limit float64) mixedFigure {
 	return mixedFigure{stepPhase, func(r mixedResults) float64 { return r.sustained(limit) }}
 }
 
-// cell formats the median of a broker's rounds. It is "none" if no step has met the figure's limit.
-func (r mixedResults) cell(broker string, f mixedFigure) string {
-	var values []float64
+// peakAtFixedRate omits the steps, in which the brokers carry different rates.
+func peakAtFixedRate(g gauge) mixedFigure {
+	return mixedFigure{seriesRow, func(r mixedResults) float64 {
+		end := slices.IndexFunc(r, func(s mixedSample) bool { return s.values[offeredRate] != r[0].values[offeredRate] })
+		if end >= 0 {
+			r = r[:end]
+		}
+		return r.peak(g)
+	}}
+}
+
+// perRound returns the figure of each of a broker's rounds.
+func (r mixedResults) perRound(broker string, f mixedFigure) (values []float64) {
 	for _, round := range r.only(broker, f.samples).rounds() {
 		values = append(values, f.value(round))
 	}
-	if median := benchstats.Median(values); median > 0 {
-		return number(median, 2)
+	return values
+}
+
+// mixedNumber is "none" if no step has met the figure's limit.
+func mixedNumber(v float64) string {
+	if v > 0 {
+		return number(v, 2)
 	}
 	return "none"
+}
+
+// cell formats the median of a broker's rounds.
+func (r mixedResults) cell(broker string, f mixedFigure) string {
+	return mixedNumber(benchstats.Median(r.perRound(broker, f)))
+}
+
+// cellWithRange adds the lowest and the highest round, unless they are equal after rounding.
+func (r mixedResults) cellWithRange(broker string, f mixedFigure) string {
+	cell, values := r.cell(broker, f), r.perRound(broker, f)
+	if len(values) == 0 {
+		return cell
+	}
+	lowest, highest := mixedNumber(slices.Min(values)), mixedNumber(slices.Max(values))
+	if lowest == highest {
+		return cell
+	}
+	return fmt.Sprintf("%s (%s to %s)", cell, lowest, highest)
 }
 
 func (r mixedResults) peak(g gauge) (v float64) {
@@ -170,12 +203,14 @@ func (r mixedResults) table() string {
 		{"Highest step with a p99 within 1 s", sustainedWithin(1000)},
 		{"Highest delivery rate in a step", peakOf(stepPhase, deliveredRate)},
 		{"Highest disk traffic in a step, MiB/s", peakOf(stepPhase, diskTraffic)},
-		{"Peak anonymous memory, MiB", peakOf(seriesRow, mixedMemory)},
-		{"Peak disk use, MiB", peakOf(seriesRow, diskUse)},
+		{"Peak anonymous memory at the fixed rate, MiB", peakAtFixedRate(mixedMemory)},
+		{"Peak anonymous memory, including overload, MiB", peakOf(seriesRow, mixedMemory)},
+		{"Peak disk use at the fixed rate, MiB", peakAtFixedRate(diskUse)},
+		{"Peak disk use, including overload, MiB", peakOf(seriesRow, diskUse)},
 	} {
 		row := []string{f.title}
 		for _, b := range r.brokers() {
-			row = append(row, r.cell(b, f.figure))
+			row = append(row, r.cellWithRange(b, f.figure))
 		}
 		rows = append(rows, row)
 	}

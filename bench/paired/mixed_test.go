@@ -52,8 +52,8 @@ func TestMixedFiguresAreMediansOfTheRounds(t *testing.T) {
 		}
 		add(stepPhase, [gauges]float64{offeredRate: 500, deliveredRate: 500, mixedP99: 50})
 		add(stepPhase, [gauges]float64{offeredRate: c.rate, deliveredRate: c.rate, mixedP99: 50})
-		add(seriesRow, [gauges]float64{mixedMemory: 10})
-		add(seriesRow, [gauges]float64{mixedMemory: c.memory})
+		add(seriesRow, [gauges]float64{offeredRate: 500, mixedMemory: 10})
+		add(seriesRow, [gauges]float64{offeredRate: c.rate, mixedMemory: c.memory})
 	}
 	file := filepath.Join(t.TempDir(), mixedFile)
 	if err := writeMixed(file, written); err != nil {
@@ -63,15 +63,18 @@ func TestMixedFiguresAreMediansOfTheRounds(t *testing.T) {
 	if err != nil || !slices.Equal(samples, written) {
 		t.Fatalf("read %v: %v", samples, err)
 	}
-	for _, text := range []string{samples.table(), volumeHeadline(samples, nil)} {
-		for _, want := range []string{"within 100 ms | 2,000 |", "Peak anonymous memory, MiB | 90 |"} {
-			if !strings.Contains(text, want) {
-				t.Errorf("no %q in:\n%s", want, text)
-			}
+	table, headline := samples.table(), volumeHeadline(samples, nil)
+	for want, text := range map[string]string{
+		"within 100 ms | 2,000 |":                            headline,
+		"memory, including overload, MiB | 90 |":             headline,
+		"within 100 ms | 2,000 (1,000 to 4,000) |":           table,
+		"within 20 ms | none |":                              table,
+		"memory at the fixed rate, MiB | 10 |":               table,
+		"memory, including overload, MiB | 90 (80 to 700) |": table,
+	} {
+		if !strings.Contains(text, want) {
+			t.Errorf("no %q in:\n%s", want, text)
 		}
-	}
-	if want := "within 20 ms | none |"; !strings.Contains(samples.table(), want) {
-		t.Errorf("no %q in:\n%s", want, samples.table())
 	}
 	if samples.plot() != samples.rounds()[0].plot() {
 		t.Error("the plot is not that of the first round")

@@ -207,31 +207,34 @@ func (s *settings) publishGrowth(ctx context.Context, names []string) error {
 		rewriteDocuments("."))
 }
 
-// publishBacklogs replaces the rows of the named cases, or the whole table.
+// publishBacklogs replaces the rows of the cases that it completes.
 func (s *settings) publishBacklogs(ctx context.Context, names []string) error {
 	if s.userDir != "" {
 		return errors.New("-publish measures the simulated volume, so it takes no -dir")
 	}
-	all, err := s.measureBacklogs(ctx, names)
+	file := filepath.Join(resultsDir, backlogFile)
+	old, err := readBacklogs(file)
 	if err != nil {
 		return err
+	}
+	for _, broker := range old.brokers() {
+		if !slices.Contains(s.brokers, broker) {
+			return fmt.Errorf("-publish replaces whole rows, so -brokers must include %s", broker)
+		}
 	}
 	machine, err := s.describeMachine(fmt.Sprintf("%s with a quiet period of %g s", s.describeRounds(), s.quiet.Seconds()))
 	if err != nil {
 		return err
 	}
 	machine, _, _ = strings.Cut(machine, "\n") // the rest describes the machine's own disk
-	if len(names) > 0 && !slices.Contains(names, allCases) {
-		old, err := readBacklogs(filepath.Join(resultsDir, backlogFile))
-		if err != nil {
-			return err
-		}
-		all = replaceCases(old, all, func(s backlogSample) string { return s.name })
-		machine = withEarlierRuns(backlogMachineFile, names, machine)
+	fresh, err := s.measureBacklogs(ctx, names)
+	if len(fresh) == 0 {
+		return err
 	}
 	return errors.Join(
-		writeBacklogs(filepath.Join(resultsDir, backlogFile), all),
-		os.WriteFile(filepath.Join(resultsDir, backlogMachineFile), []byte(machine+"\n"), 0o644),
+		err,
+		writeBacklogs(file, replaceCases(old, fresh, func(s backlogSample) string { return s.name })),
+		updateOrigins(filepath.Join(resultsDir, backlogMachineFile), fresh.cases(), machine),
 		rewriteDocuments("."))
 }
 

@@ -199,7 +199,7 @@ func (s *settings) publishRatios(ctx context.Context, names []string, override t
 	if err != nil {
 		return err
 	}
-	machine, err := s.describeMachine("in one run")
+	machine, err := s.describeMachine("in alternating rounds")
 	if err != nil {
 		return err
 	}

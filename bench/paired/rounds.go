@@ -3,12 +3,32 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 )
+
+// minPublishedRounds is the smallest number of rounds whose median omits an outlier.
+const minPublishedRounds = 3
+
+// longRounds returns the number of rounds for the mixed load and the backlogs, where a round takes half
+// an hour or more. requested is 0 without the flag.
+func longRounds(requested int, publish bool) (int, error) {
+	if requested < 0 {
+		return 0, errors.New("-rounds must be positive")
+	}
+	if !publish {
+		return cmp.Or(requested, 1), nil
+	}
+	rounds := cmp.Or(requested, minPublishedRounds)
+	if rounds < minPublishedRounds || rounds%2 == 0 {
+		return 0, fmt.Errorf("-publish needs an odd number of -rounds, at least %d, so that each median is a measured value", minPublishedRounds)
+	}
+	return rounds, nil
+}
 
 // measureRounds is for loads whose turns each start a new broker. In each round, every broker takes one
 // turn, in random order. The samples are returned in the order of s.brokers.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -46,5 +47,28 @@ func TestInterruptedRoundsHaveNoSamples(t *testing.T) {
 	})
 	if samples != nil || !errors.Is(err, context.Canceled) {
 		t.Errorf("samples %v, error %v", samples, err)
+	}
+}
+
+func TestOnlyMediansOfRepeatsArePublished(t *testing.T) {
+	const refused = 0
+	for _, c := range []struct {
+		requested int
+		publish   bool
+		want      int
+	}{
+		{0, false, 1}, {1, false, 1}, {2, false, 2}, {-1, false, refused},
+		{0, true, 3}, {5, true, 5}, {1, true, refused}, {4, true, refused},
+	} {
+		got, err := longRounds(c.requested, c.publish)
+		if got != c.want || (err != nil) != (c.want == refused) {
+			t.Errorf("%+v: %d rounds, error %v", c, got, err)
+		}
+	}
+	for _, mode := range []string{"-mixed", "-backlog"} {
+		err := run(t.Context(), []string{mode, "-publish", "-rounds", "1"}, io.Discard)
+		if err == nil || !strings.Contains(err.Error(), "odd number") {
+			t.Errorf("%s: %v", mode, err)
+		}
 	}
 }

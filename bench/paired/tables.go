@@ -69,7 +69,7 @@ func rewriteDocuments(root string) error {
 		"volume": volumeHeadline(mixed, backlogs),
 	}
 	if len(backlogs) > 0 {
-		sections["backlog"] = readText(filepath.Join(root, resultsDir, backlogMachineFile)) + "\n" + backlogs.table()
+		sections["backlog"] = readOrigins(filepath.Join(root, resultsDir, backlogMachineFile)).describe(backlogs.cases(), codeSpan) + "\n" + backlogs.table()
 	}
 	for _, table := range publishedTables() {
 		origin := readText(filepath.Join(root, resultsDir, table+machineSuffix))
@@ -193,68 +193,11 @@ func volumeHeadline(mixed mixedResults, backlogs backlogResults) string {
 	return benchstats.Table([][]string{
 		{"Load", "Figure", "FireMQ", "RabbitMQ 4.3"},
 		{"Mixed messages on 200 queues", "Messages per second with a p99 within 100 ms", sustained("firemq-quorum"), sustained("rabbitmq-quorum")},
-		{"The same", "Peak anonymous memory, MiB", peakMemory("firemq-quorum"), peakMemory("rabbitmq-quorum")},
+		{"The same", "Peak anonymous memory, including overload, MiB", peakMemory("firemq-quorum"), peakMemory("rabbitmq-quorum")},
 		{"The same on three nodes", "Messages per second with a p99 within 100 ms", sustained("firemq-cluster"), sustained("rabbitmq-cluster")},
 		{"4 KiB messages beside an idle backlog", "Messages per second", besideBacklog("firemq"), besideBacklog("rabbitmq-quorum")},
 	})
 }
-
-// wins lists every figure of the protocol and latency tables in which a peer is better by more than
-// the error.
-func (r results) wins(latency results) string {
-	rows := [][]string{{"Load", "Figure", "Peers that are better, and by which factor"}}
-	for _, c := range costTables {
-		brokers := r.measured(c)
-		for _, l := range c.findLoads() {
-			figures := []metric{cpu, rate}
-			if !latency.has(l.name, brokers[0]) {
-				figures = append(figures, p50, p99)
-			}
-			rows = append(rows, r.winsOf(l.name, c.titleOf(l), brokers[0], brokers[1:], figures...)...)
-		}
-	}
-	for _, c := range latencyTables {
-		brokers := strings.Fields(c.brokers)
-		for _, l := range c.findLoads() {
-			rows = append(rows, latency.winsOf(l.name, c.titleOf(l), brokers[0], brokers[2:], p50, p99)...)
-			rows = append(rows, latency.winsOf(l.name, c.titleOf(l)+", with early delivery", brokers[1], brokers[2:], p50, p99)...)
-		}
-	}
-	return benchstats.Table(rows)
-}
-
-// titleOf names a load outside its own table.
-func (c comparison) titleOf(l load) string {
-	if strings.HasPrefix(c.table, "cluster") {
-		return "Three nodes: " + l.title + c.note
-	}
-	return groupTitles[l.group] + l.title
-}
-
-func (r results) winsOf(load, title, own string, peers []string, figures ...metric) (rows [][]string) {
-	for _, m := range figures {
-		var winners []string
-		for _, peer := range peers {
-			worse, better := own, peer
-			if m == rate {
-				worse, better = peer, own
-			}
-			if e := ratio(r, load, worse, better, m); e.value > 1+max(e.err, minWin) {
-				winners = append(winners, brokerTitles[peer]+" "+factor(e))
-			}
-		}
-		if winners != nil {
-			name, _, _ := strings.Cut(metricTitles[m], ",") // a factor has no unit
-			rows = append(rows, []string{title, name, strings.Join(winners, "; ")})
-		}
-	}
-	return rows
-}
-
-// minWin keeps differences out of the list that are significant but too small to matter.
-const minWin = 0.05
-
-var groupTitles = map[string]string{"amqp10": "AMQP 1.0: ", "mqtt": "MQTT: ", "stomp": "STOMP: ", "streams": "Streams: ", "kafka": "Kafka: "}
 
 // memory has the range over all loads of each broker's median.
 func (r results) memory() string {

@@ -19,8 +19,8 @@ var previousTrash = flag.Bool("previous-trash", false, "turn the trash on in the
 
 type figures = map[string]float64
 
-// pairWithPrevious alternates between the previous release, which has no trash, and this one. For each
-// figure it reports the median of this release, and the median of the ratios.
+// pairWithPrevious alternates between this release and the previous one, whose trash is off without
+// -previous-trash. For each figure it reports the median of this release, and the median of the ratios.
 func pairWithPrevious(b *testing.B, measure func(o brokertest.Options, hasTrash bool) figures) {
 	previous := os.Getenv("FIREMQ_PREVIOUS_BIN")
 	if previous == "" {
