@@ -54,7 +54,7 @@ var fixtures = []fixture{
 		{"delete-queue", "Delete the queue", change(bindOneQueue, deleteQueue, bindingsAre(0))},
 	}},
 	{"queues", "durable queues", 10_000, "", declareDurable, []operation{
-		{"idle-queues", "Idle, per second", idle(2*idlePeriod, queuesAre(1))},
+		{"idle-queues", "Idle, per second", idle(2*idlePeriod, queuesAreSaved)},
 		{"queue-page", "One page of the API", request(listQueues)},
 		{"scrape-queues", "Scrape", request(scrapeQueues)},
 		{"policy", "Add a policy that matches none", change(nothing, addPolicy, policiesExist)},

@@ -7,6 +7,9 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"path/filepath"
+	"strconv"
+	"strings"
 
 	"github.com/firemq/firemq/frames/amqp"
 )
@@ -126,6 +129,17 @@ func policiesExist(t *trial) error {
 
 // queuesAre checks that the broker has this multiple of the trial's size, as do the like steps.
 func queuesAre(multiple int) step { return listed("/api/queues?name="+queuePrefix+"&", multiple) }
+
+// queuesAreSaved also waits for FireMQ's delayed save of the definitions. Its delay grows with the time
+// of the previous save, so no fixed pause covers it.
+func queuesAreSaved(t *trial) error {
+	last := strconv.Quote(string(queueName(t.size - 1)))
+	file := filepath.Join(t.broker.dataDir(0), "definitions.json")
+	if t.isFireMQ(t.broker.name) && !strings.Contains(readText(file), last) {
+		return fmt.Errorf("%s lacks the queue %s", file, last)
+	}
+	return queuesAre(1)(t)
+}
 
 func bindingsAre(multiple int) step { return listed("/api/bindings?paginate=true&", multiple) }
 

@@ -120,12 +120,15 @@ func change(prepare, run, verify step) func(*trial) (cost, error) {
 	}
 }
 
-// idle measures a period in which no client sends a request. The probe runs first, so that the work
-// that follows a set-up has ended when the CPU time is measured.
+// idle measures a period in which no client sends a request. The CPU time is measured after the probe,
+// and once verify succeeds, so that it omits the work that follows a set-up.
 func idle(period time.Duration, verify step) func(*trial) (cost, error) {
 	return func(t *trial) (cost, error) {
 		stall, err := t.probeDuring(func() error { return sleep(t.ctx, t.scaled(idlePeriod)) }, nothing)
 		if err != nil {
+			return cost{}, err
+		}
+		if err := t.await(verify); err != nil {
 			return cost{}, err
 		}
 		from, err := t.settle()
