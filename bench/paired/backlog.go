@@ -111,6 +111,9 @@ func (s *settings) takeBacklogTurn(ctx context.Context, c backlogCase, name stri
 		return nil, nil
 	}
 	sample, err := s.runBacklogCase(ctx, c, name, s.volumesFor(c))
+	if ctx.Err() != nil {
+		return nil, err // an interrupted turn has not failed
+	}
 	if err != nil {
 		cause, _, _ := strings.Cut(err.Error(), "\n")
 		fmt.Fprintf(s.out, backlogFormat, c.name, name, "failed: "+cause)

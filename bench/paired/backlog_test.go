@@ -4,7 +4,6 @@ package main
 
 import (
 	"io"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -111,18 +110,19 @@ func TestBacklogFiguresAreMediansOfTheRounds(t *testing.T) {
 	}
 }
 
-func TestPublishedBacklogsKeepTheirPeers(t *testing.T) {
-	t.Chdir(t.TempDir())
-	if err := os.MkdirAll(resultsDir, 0o755); err != nil {
-		t.Fatal(err)
+func TestPublishedBacklogsKeepTheirColumnsAndSizes(t *testing.T) {
+	for flags, want := range map[string]string{
+		"-brokers firemq":                            "exactly the brokers",
+		"-brokers " + backlogColumns + ",base":       "exactly the brokers",
+		"-brokers " + backlogColumns + " -scale 0.5": "no -scale",
+	} {
+		err := run(t.Context(), strings.Fields("-backlog -publish "+flags), io.Discard)
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", flags, err)
+		}
 	}
-	old := backlogResults{{name: "steady", broker: "firemq"}, {name: "steady", broker: "rabbitmq"}}
-	if err := writeBacklogs(filepath.Join(resultsDir, backlogFile), old); err != nil {
-		t.Fatal(err)
-	}
-	err := run(t.Context(), []string{"-backlog", "-publish", "-brokers", "firemq", "steady"}, io.Discard)
-	if err == nil || !strings.Contains(err.Error(), "must include rabbitmq") {
-		t.Errorf("error: %v", err)
+	if !strings.Contains(readText("../run.sh"), `-backlog -brokers "`+backlogColumns+"$") {
+		t.Error("the default brokers of bench/run.sh backlog are not the published columns")
 	}
 }
 

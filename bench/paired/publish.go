@@ -207,20 +207,21 @@ func (s *settings) publishGrowth(ctx context.Context, names []string) error {
 		rewriteDocuments("."))
 }
 
+// backlogColumns are the brokers of the published backlog table.
+const backlogColumns = "firemq,firemq-cluster,rabbitmq,rabbitmq-quorum"
+
 // publishBacklogs replaces the rows of the cases that it completes.
 func (s *settings) publishBacklogs(ctx context.Context, names []string) error {
-	if s.userDir != "" {
-		return errors.New("-publish measures the simulated volume, so it takes no -dir")
+	if s.userDir != "" || s.scale != 1 {
+		return errors.New("-publish measures the usual sizes on the simulated volume, so it takes no -dir and no -scale")
+	}
+	if strings.Join(s.brokers, ",") != backlogColumns {
+		return fmt.Errorf("-publish replaces whole rows, so it needs exactly the brokers %s: omit -brokers and BASE", backlogColumns)
 	}
 	file := filepath.Join(resultsDir, backlogFile)
 	old, err := readBacklogs(file)
 	if err != nil {
 		return err
-	}
-	for _, broker := range old.brokers() {
-		if !slices.Contains(s.brokers, broker) {
-			return fmt.Errorf("-publish replaces whole rows, so -brokers must include %s", broker)
-		}
 	}
 	machine, err := s.describeMachine(fmt.Sprintf("%s with a quiet period of %g s", s.describeRounds(), s.quiet.Seconds()))
 	if err != nil {

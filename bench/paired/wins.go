@@ -16,7 +16,7 @@ const minWin = 0.05
 var groupTitles = map[string]string{"amqp10": "AMQP 1.0: ", "mqtt": "MQTT: ", "stomp": "STOMP: ", "streams": "Streams: ", "kafka": "Kafka: "}
 
 // wins lists every figure of the protocol and latency tables in which a peer is better by more than
-// the error. A load of a latency table is measured twice, and a win in either run counts.
+// the error. A load of a latency table is measured twice, and a lower latency in either run counts.
 func (r results) wins(latency results) string {
 	rows := [][]string{{"Load", "Figure", "Peers that are better, and by which factor"}}
 	for _, c := range costTables {
