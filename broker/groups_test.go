@@ -76,6 +76,28 @@ func TestGroupsKeepTheirOrderAcrossRestarts(t *testing.T) {
 	}
 }
 
+// A retry resets the place at which a delayed message has joined its group, and the next requeue forgets
+// the retry. Compaction keeps only that last state.
+func TestRequeuedRetryOfADelayedMessageStaysAtItsHead(t *testing.T) {
+	for _, queueType := range []string{"classic", "quorum"} {
+		t.Run(queueType, func(t *testing.T) {
+			n := newTestNode(t)
+			n.classic("q", byCustomer, word("x-queue-type", queueType), word("x-delayed-retry-type", "failed"), number("x-delayed-retry-min", 500))
+			n.save()
+			n.putKeyed("q", "a1 a2", number("x-delay", 100))
+			n.elapse(100)
+			n.ok(n.ch.Reject(n.takeHeads("q", "a1")[0], true))
+			n.elapse(500)
+			n.ok(n.ch.Nack(n.takeHeads("q", "a1")[0], false, true)) // no failure, so no delay
+			n.churnWithGaps()
+			n.powerCut()
+			n.elapse(500)
+			n.ackAll(n.takeHeads("q", "a1")...)
+			n.takeHeads("q", "a2")
+		})
+	}
+}
+
 func TestGroupKeys(t *testing.T) {
 	n := newTestNode(t)
 	group := func(source, routingKey string, headers ...table.Field) uint64 {

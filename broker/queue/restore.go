@@ -15,6 +15,11 @@ func (q *Queue) Restore(e Entry) {
 	} else {
 		e.Priority = min(e.Priority, uint8(len(q.ready.levels.all)-1))
 	}
+	if q.cfg.Grouped && e.Due != 0 && e.Lag == 0 && !e.Retried && e.Requeues() > 0 {
+		// It was delivered, so its delay is over, and only a retry can have reset its Lag. State does not
+		// show a retry that a requeue has followed. As a delayed message, it would join its group's tail.
+		e.Retried, e.Due = true, 0
+	}
 	q.retried = q.retried || e.Retried
 	if e.Death == 0 && q.cfg.Quorum && q.cfg.DeliveryLimit != None && int64(e.Deliveries) > q.cfg.DeliveryLimit {
 		e.Death = uint8(DeliveryLimit) + 1 // a crash was its last requeue
