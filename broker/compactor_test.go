@@ -1,7 +1,9 @@
 package broker
 
 import (
+	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -130,5 +132,62 @@ func TestCompactionRetriesAfterReadError(t *testing.T) {
 	}
 	if bodies, _ := c.drain("idle"); len(bodies) != idleBacklog {
 		t.Errorf("%d messages, want %d", len(bodies), idleBacklog)
+	}
+}
+
+// After a crash, a copy replaces its original, whose segment the start then frees with the old states. Only
+// a second crash would show a state that the copy lacks, so the test removes that segment itself.
+func TestCopiesHaveTheirStatesAfterACrashDuringCompaction(t *testing.T) {
+	for name, messages := range map[string]int{"copies at the end": 11, "copy segment": 100} {
+		t.Run(name, func(t *testing.T) {
+			n := newTestNode(t)
+			n.classic("churn")
+			retry := func(queue string, count int) {
+				n.classic(queue, word("x-delayed-retry-type", "failed"), number("x-delayed-retry-min", 60_000))
+				n.save()
+				bodies := strings.TrimSpace(strings.Repeat("retried ", count))
+				n.put(queue, bodies)
+				for _, tag := range n.takeHeads(queue, bodies) {
+					n.ok(n.ch.Reject(tag, true))
+				}
+				n.commit()
+			}
+			retry("first", 1) // the first retry begins a new segment
+			retry("q", messages)
+			originals := n.b.store.Committed() - 1
+			file := fmt.Sprintf("%s/%010d.seg", testDir, n.b.store.Journal().SegmentOf(originals))
+
+			var mu sync.Mutex
+			var crashes []*vfs.Mem
+			disk, saved := n.disk, n.saved
+			n.onChange.Store(new(func() {
+				mu.Lock()
+				defer mu.Unlock()
+				for range 6 { // each seed tears the unsynced writes differently
+					crashes = append(crashes, disk.Crash(uint64(len(crashes))))
+				}
+			}))
+			n.churnUntil(func(uint64) bool { return !n.b.store.Journal().Holds(originals) })
+			n.onChange.Store(nil)
+			n.restart() // no goroutine adds a crash afterwards
+
+			copied := 0
+			for i, crashed := range crashes {
+				if crashed.Remove(file) != nil {
+					continue // the broker had freed it
+				}
+				n.stop()
+				n.disk, n.saved = crashed, saved
+				n.start()
+				if ready := n.queueNamed("q").View().Ready; ready > 0 {
+					t.Fatalf("after crash %d, %d copies do not wait for their retry", i, ready)
+				}
+				waiting, _ := n.queueNamed("q").sm.Retries()
+				copied = max(copied, waiting)
+			}
+			if copied != messages {
+				t.Errorf("the crashes had at most %d of %d copies", copied, messages)
+			}
+		})
 	}
 }

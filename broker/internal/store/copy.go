@@ -119,10 +119,9 @@ func (s *Store) appendCopies(b *copyBatch) {
 	b.dropMissing()
 	s.j.Lock()
 	defer s.j.Unlock()
-	// After a crash, a copy replaces its original even if the states after it are missing.
-	if marks := b.appendMarks(nil); len(marks) > 0 {
-		s.j.AppendState(marks)
-	}
+	// After a crash, a copy replaces its original even if the records after it are missing. The start
+	// then frees the segments that have the old states, so each segment needs them before its copies.
+	stated := s.appendStates(b)
 	for i := range b.records {
 		r := &b.records[i]
 		if len(r.targets) == 0 {
@@ -134,8 +133,11 @@ func (s *Store) appendCopies(b *copyBatch) {
 		for _, t := range r.targets {
 			b.move(r, t).To = b.last
 		}
+		if stated != 0 && !s.j.SameSegment(stated, b.last) {
+			stated = s.appendStates(b)
+		}
 	}
-	s.appendStates(b)
+	s.appendStates(b) // releases before 0.3.0 may ignore a state that precedes its message
 	for _, q := range b.queues {
 		q.Moves = slices.DeleteFunc(q.Moves, func(m queue.Move) bool { return m.To == 0 })
 		for i := range q.Moves {
@@ -145,11 +147,14 @@ func (s *Store) appendCopies(b *copyBatch) {
 }
 
 // appendStates repeats the states of the messages that Locate has found, because their state records
-// may be freed with the originals. The queues and the journal are locked.
-func (s *Store) appendStates(b *copyBatch) {
-	if items := s.encodeStates(b); len(items) > 0 {
-		b.last = s.j.AppendState(items)
+// may be freed with the originals. It returns 0 if there are none. The queues and the journal are locked.
+func (s *Store) appendStates(b *copyBatch) Position {
+	items := s.encodeStates(b)
+	if len(items) == 0 {
+		return 0
 	}
+	b.last = s.j.AppendState(items)
+	return b.last
 }
 
 func (s *Store) encodeStates(b *copyBatch) (items []byte) {
@@ -164,7 +169,10 @@ func (s *Store) encodeStates(b *copyBatch) (items []byte) {
 			items = q.Mark.append(items, q.ID)
 		}
 	}
-	return b.appendMarks(items)
+	for _, q := range b.queues {
+		items = append(items, q.Trashed...)
+	}
+	return items
 }
 
 // relocate waits until the copies are committed, then points the queues at them. A message that

@@ -102,7 +102,7 @@ func (r *copyRound) copyToSegment() error {
 	}
 	defer w.Close()
 	var copies []relocation
-	var marked Position // the marks of the trash must be on disk before their copies; see appendCopies
+	var stated Position // the states must be on disk before their copies; see appendCopies
 	space := r.j.CopyCapacity()
 	for rest := r.survivors; len(rest) > 0; {
 		var b *copyBatch
@@ -110,11 +110,12 @@ func (r *copyRound) copyToSegment() error {
 		if err != nil {
 			return err
 		}
-		r.index.Locate(b.queues, false, nil)
+		r.index.Locate(b.queues, false, func() {
+			r.j.Lock()
+			defer r.j.Unlock()
+			stated = max(stated, r.appendStates(b))
+		})
 		b.dropMissing()
-		if marks := b.appendMarks(nil); len(marks) > 0 {
-			marked = r.appendState(marks)
-		}
 		for _, record := range b.records {
 			// The measurement may have missed a target, which makes the copy larger than planned.
 			if size := journal.MessageSize(len(record.targets), record.size); len(record.targets) > 0 && size <= space {
@@ -128,7 +129,7 @@ func (r *copyRound) copyToSegment() error {
 			}
 		}
 	}
-	if err := r.Sync(marked); err != nil {
+	if err := r.Sync(stated); err != nil {
 		return err
 	}
 	number, err := w.Commit()
@@ -161,11 +162,7 @@ func (s *Store) adoptCopies(group []oldRecord, copies []relocation) {
 			b.move(&record, t).To = to[i]
 		}
 	}
-	s.index.Locate(b.queues, true, func() {
-		s.j.Lock()
-		defer s.j.Unlock()
-		s.appendStates(b)
-	})
+	s.index.Locate(b.queues, true, nil)
 	s.freeReplaced(b)
 }
 
