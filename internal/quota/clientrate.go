@@ -19,6 +19,7 @@ type pacing struct {
 	slowedUntil int64                     // see Slowed
 	turnAt      int64                     // up to which NextTurn has counted the wait
 	delayedBy   *Owner                    // whose rate has last delayed a message or the login; or nil
+	prepaid     [len(rateNames)]int64     // charged for messages that are not published yet; see Prepay
 
 	throttled atomic.Bool // changes under Client.mu, like timer
 	timer     *time.Timer
@@ -110,12 +111,34 @@ func (c *Client) stopTimer() {
 	}
 }
 
+// Prepay charges the rates for an admitted message of at least size bytes that has yet to arrive in
+// full. Otherwise the rates would look unused, and admit a message of every client of a burst at once.
+// Published deducts the amount. Prepay does nothing without an admitted message.
+func (c *Client) Prepay(size int64) {
+	if !c.ticket {
+		return
+	}
+	for j, amount := range [len(rateNames)]int64{1, size} {
+		if due := amount - c.prepaid[j]; due > 0 {
+			c.prepaid[j] = amount
+			c.take(j, due, monotonic.Nanos())
+		}
+	}
+}
+
 func (c *Client) chargeRates(messages, bytes int64) {
 	now := monotonic.Nanos()
+	for j, amount := range [len(rateNames)]int64{messages, bytes} {
+		covered := min(amount, c.prepaid[j])
+		c.prepaid[j] -= covered
+		c.take(j, amount-covered, now)
+	}
+}
+
+// take charges one kind of rate of the vhost and of the user.
+func (c *Client) take(rate int, amount, now int64) {
 	for i := range c.shares {
-		for j, amount := range [len(rateNames)]int64{messages, bytes} {
-			c.shares[i][j].Take(amount, now)
-		}
+		c.shares[i][rate].Take(amount, now)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -92,5 +93,45 @@ func TestIdleSenderRepaysItsDebt(t *testing.T) {
 	}
 	if delay := s.Delay(now + int64(10*time.Second)); delay != 0 {
 		t.Errorf("after a pause, the sender waits for %s", delay)
+	}
+}
+
+func TestIncompleteMessagesUseUpARate(t *testing.T) {
+	for name, perSecond := range map[string]int{MaxRate: 1, MaxByteRate: messageSize} {
+		synctest.Test(t, func(t *testing.T) {
+			v := newVHost(t, map[string]int{name: perSecond}, nil)
+			admitted := 0
+			for range 100 {
+				c := v.connect(false)
+				if c.Admit() {
+					admitted++
+				}
+				c.Prepay(messageSize)
+			}
+			if admitted != 1 {
+				t.Errorf("%s has admitted %d messages at once", name, admitted)
+			}
+		})
+	}
+}
+
+func TestPrepaidMessagesAreChargedOnce(t *testing.T) {
+	for name, perSecond := range map[string]int{MaxRate: 1, MaxByteRate: messageSize} {
+		synctest.Test(t, func(t *testing.T) {
+			const messages = 100
+			c := newVHost(t, map[string]int{name: perSecond}, nil).connect(false)
+			began := time.Now()
+			for range messages {
+				for !c.Admit() {
+					time.Sleep(10 * time.Millisecond) // of the simulated clock
+				}
+				c.Prepay(messageSize / 2)
+				c.Prepay(messageSize + 20) // a frame is larger than its message
+				c.Published(1, messageSize)
+			}
+			if took := time.Since(began); (took - messages*time.Second).Abs() > 2*time.Second {
+				t.Errorf("%s: %d messages took %v at one per second", name, messages, took)
+			}
+		})
 	}
 }

@@ -245,7 +245,14 @@ func TestBurstOfClosingClientsRaisesNoAlarm(t *testing.T) {
 			socket.Close()
 		}()
 	}
-	must.Eventually(t, "the time of several heartbeats", func() bool { return r.usage().Messages > 14 })
+	// A heartbeat resets each client. The input of about 140 fits the bound on closed connections.
+	must.Eventually(t, "the resets", func() bool {
+		u := r.usage()
+		if u.Messages > int64(len(sockets))/2 {
+			t.Fatalf("the rate has admitted %d messages at once", u.Messages)
+		}
+		return u.Connections <= 200
+	})
 	r.Stop(t)
 	if alarm := regexp.MustCompile(`.*memory alarm.*`).FindString(r.Output()); alarm != "" {
 		t.Error(alarm)
