@@ -111,14 +111,11 @@ func (c *Client) stopTimer() {
 	}
 }
 
-// Prepay charges the rates for an admitted message of at least size bytes that has yet to arrive in
-// full. Otherwise the rates would look unused, and admit a message of every client of a burst at once.
-// Published deducts the amount. Prepay does nothing without an admitted message.
-func (c *Client) Prepay(size int64) {
-	if !c.ticket {
-		return
-	}
-	for j, amount := range [len(rateNames)]int64{1, size} {
+// Prepay charges the rates for an admitted message of which only some bytes have arrived. Otherwise the
+// rates would look unused, and admit a message of every client of a burst at once. The clients now take
+// turns, which are short for a rate of bytes; see Rate. Published deducts the amounts, and Close refunds them.
+func (c *Client) Prepay(received int64) {
+	for j, amount := range [len(rateNames)]int64{1, received} {
 		if due := amount - c.prepaid[j]; due > 0 {
 			c.prepaid[j] = amount
 			c.take(j, due, monotonic.Nanos())
@@ -145,6 +142,10 @@ func (c *Client) take(rate int, amount, now int64) {
 // leaveRates gives up the client's booked turns.
 func (c *Client) leaveRates() {
 	if c.shares != nil {
+		for j, amount := range c.prepaid { // new clients would wait for a message that never came
+			c.take(j, -amount, monotonic.Nanos())
+		}
+		c.prepaid = [len(rateNames)]int64{}
 		for i := range c.shares {
 			c.useRates(i, &noLimits, monotonic.Nanos())
 		}

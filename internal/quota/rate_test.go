@@ -105,11 +105,26 @@ func TestIncompleteMessagesUseUpARate(t *testing.T) {
 				c := v.connect(false)
 				if c.Admit() {
 					admitted++
+					c.Prepay(messageSize)
 				}
-				c.Prepay(messageSize)
 			}
 			if admitted != 1 {
 				t.Errorf("%s has admitted %d messages at once", name, admitted)
+			}
+		})
+	}
+}
+
+func TestAMessageThatNeverArrivesCostsNothing(t *testing.T) {
+	for _, name := range []string{MaxRate, MaxByteRate} {
+		synctest.Test(t, func(t *testing.T) {
+			v := newVHost(t, map[string]int{name: 1}, nil)
+			c := v.connect(false)
+			c.Admit()
+			c.Prepay(messageSize)
+			c.Close()
+			if delay := v.connect(false).NextTurn(); delay > 0 {
+				t.Errorf("%s: the next client waits for %v", name, delay)
 			}
 		})
 	}

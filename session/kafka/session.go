@@ -167,6 +167,7 @@ func (s *Session) read(b []byte) (n, size int) {
 			return n, 0 // announcing its size would keep the large messages of other vhosts waiting
 		}
 		if size > len(rest) {
+			s.prepayTurn(len(rest))
 			s.peer.Incomplete(class, 0)
 			return n, size
 		}

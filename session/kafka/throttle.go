@@ -108,6 +108,13 @@ func (s *Session) decideTurn(answered bool, deadline int64) time.Duration {
 	return delay
 }
 
+// prepayTurn follows a read that ends within a request. It charges a Produce request that has its turn.
+func (s *Session) prepayTurn(received int) {
+	if t := s.throttle; t != nil && t.decided && !t.overRate && s.conn.Limits().Active() {
+		s.conn.Limits().Prepay(int64(received))
+	}
+}
+
 func (s *Session) muteUntilTurn(delay time.Duration, answered bool, deadline int64) {
 	if s.conn.Limits().BlockedBy() == nil {
 		s.peer.Pause(broker.PauseRate) // for lists and metrics

@@ -120,7 +120,8 @@ func (s *Store) appendCopies(b *copyBatch) {
 	s.j.Lock()
 	defer s.j.Unlock()
 	// After a crash, a copy replaces its original even if the records after it are missing. The start
-	// then frees the segments that have the old states, so each segment needs them before its copies.
+	// then frees the segments that have the old states, so the states come first. A further segment
+	// repeats them after its first copy, because only that copy shows that the journal has begun one.
 	stated := s.appendStates(b)
 	for i := range b.records {
 		r := &b.records[i]

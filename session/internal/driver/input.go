@@ -22,7 +22,6 @@ type input struct {
 	seen      int    // bytes of the incomplete frame that the protocol has seen
 	buffered  int    // accounted bytes of that frame
 	announced int    // its size, if it is large
-	expected  int    // size of the message that the protocol has last announced, until its end
 	suspended bool
 	received  uint16 // bytes since Connect, up to carefulStart
 	// Streaming is for the protocol to set while it consumes a frame in parts. Such a frame cannot
@@ -125,7 +124,9 @@ func (d *Driver) turn(b []byte) (n, want int) {
 		incoming = 2 * d.seen
 	}
 	d.check(d.buffer(d.seen, incoming))
-	d.prepay(max(size, d.expected))
+	if d.limited && d.conn.Limits().Admitted() { // the turn has ended within that message
+		d.conn.Limits().Prepay(int64(d.seen))
+	}
 	if d.Streaming {
 		incoming = math.MaxInt32
 	}
@@ -177,7 +178,6 @@ func (d *Driver) buffer(left, want int) *broker.Error {
 // Announce declares an incomplete message of size bytes, or its end if size is negative. Reading
 // pauses until the broker has memory for a large one.
 func (d *Driver) Announce(size int) {
-	d.expected = max(size, 0)
 	if d.conn == nil || max(size, -size) <= flow.LargeMessage {
 		return
 	}

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/firemq/firemq/broker"
-	"github.com/firemq/firemq/internal/flow"
 	"github.com/firemq/firemq/session"
 )
 
@@ -47,14 +46,6 @@ func (d *Driver) exceedsLimit(c Class) bool {
 		d.syncReadSize()
 	}
 	return d.onLimit
-}
-
-// prepay follows a turn that may have ended within a message of size bytes. A client only declares that
-// size, so the charge ends at the size from which Announce bounds the memory.
-func (d *Driver) prepay(size int) {
-	if d.limited {
-		d.conn.Limits().Prepay(int64(min(size, flow.LargeMessage)))
-	}
 }
 
 // admittedSize is 0 for an incomplete frame that may yet wait for a limit, and otherwise its size.
