@@ -86,11 +86,11 @@ func (b *copyBatch) dropMissing() {
 	}
 }
 
-// readBatch reads and verifies the first survivors, and returns the rest.
-func (s *Store) readBatch(survivors []survivor) (*copyBatch, []survivor, error) {
+// readBatch reads and verifies the first survivors, until they take limit bytes. It returns the rest.
+func (s *Store) readBatch(survivors []survivor, limit int64) (*copyBatch, []survivor, error) {
 	var records []oldRecord
 	var bytes int64
-	for ; len(survivors) > 0 && len(records) < copyRecords && bytes < copyBytes; survivors = survivors[1:] {
+	for ; len(survivors) > 0 && len(records) < copyRecords && bytes < limit; survivors = survivors[1:] {
 		pos := survivors[0].pos
 		err := s.j.ReadMessage(pos, func(targets []Target, payload []byte) error {
 			r, err := newOldRecord(pos, targets, payload)
@@ -138,7 +138,6 @@ func (s *Store) appendCopies(b *copyBatch) {
 			stated = s.appendStates(b)
 		}
 	}
-	s.appendStates(b) // releases before 0.3.0 may ignore a state that precedes its message
 	for _, q := range b.queues {
 		q.Moves = slices.DeleteFunc(q.Moves, func(m queue.Move) bool { return m.To == 0 })
 		for i := range q.Moves {

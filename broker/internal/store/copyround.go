@@ -106,7 +106,7 @@ func (r *copyRound) copyToSegment() error {
 	space := r.j.CopyCapacity()
 	for rest := r.survivors; len(rest) > 0; {
 		var b *copyBatch
-		b, rest, err = r.readBatch(rest)
+		b, rest, err = r.readBatch(rest, copyBytes)
 		if err != nil {
 			return err
 		}
@@ -177,6 +177,16 @@ func (s *Store) copySegment(number uint64) error {
 	return s.copyToEnd(m.survivors)
 }
 
+// endBatchBytes shortens the batches towards the end of the current segment. A batch that crosses it
+// repeats its states, and that waste must not make its segments worth another copy.
+func (s *Store) endBatchBytes() int64 {
+	const least = 1 << 10
+	s.j.Lock()
+	defer s.j.Unlock()
+	room := s.j.CopyCapacity() - int64(s.j.End())%s.j.SegmentBytes()
+	return min(max(room/2, least), copyBytes)
+}
+
 // copyToEnd appends copies like other records. It continues while earlier ones wait for their fsync.
 func (s *Store) copyToEnd(survivors []survivor) (err error) {
 	var pending []*copyBatch
@@ -196,7 +206,7 @@ func (s *Store) copyToEnd(survivors []survivor) (err error) {
 	}
 	for len(survivors) > 0 && err == nil && !s.compactor.stopping() {
 		var b *copyBatch
-		b, survivors, err = s.readBatch(survivors)
+		b, survivors, err = s.readBatch(survivors, s.endBatchBytes())
 		if err != nil {
 			break
 		}

@@ -37,9 +37,6 @@ func (r *copyRound) measure(number uint64) (m measurement, err error) {
 		}
 		return measurement{}, err
 	}
-	if r.compactor.conditions.Tight() { // appendCopies then writes them twice
-		stateBytes *= 2
-	}
 	m.bytes = tally.Bytes()
 	m.before, m.after = r.j.Measured(number, tally)
 	r.compactor.policy.Measured(m.before, m.after, stateBytes)
