@@ -12,7 +12,8 @@ import (
 )
 
 // chunkOverhead is an upper estimate of the bytes that a stream stores for a chunk, beside its messages.
-const chunkOverhead = 96
+// It includes the header of a segment, because a chunk can fill a small one.
+const chunkOverhead = 128
 
 // Log is the part of stream.Log that a Guard reads.
 type Log interface {
