@@ -207,3 +207,50 @@ func TestErasureSurvivesACrashAtEveryWrite(t *testing.T) {
 		}
 	})
 }
+
+// An erasure copies all live messages to the end of the journal. A copy that is larger than a segment has
+// its states in the segments before and after its own, and a crash can leave only the first.
+func TestALargeCopyKeepsItsStateAcrossTwoCrashes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTableRun(t, vfs.NewMem()) // without another message, whose copy would keep the first segment
+		r.declare(QueueDeclare{Name: "q", Durable: true, Args: retryAfter("all", retryHour)})
+		r.produceKeyed(secret)
+		r.saveDefinitions()
+		persistent := &table.Properties{Has: table.HasDeliveryMode, DeliveryMode: 2}
+		r.ok(r.ch.Publish(r.b.NewPublish(persistent, "", "q", make([]byte, r.b.store.Journal().SegmentBytes()))))
+		r.commit()
+		var tag uint64
+		_, e := r.ch.Get("q", false, func(d *Delivery, _ int) { tag = d.Tag })
+		r.ok(e)
+		r.ok(r.ch.Reject(tag, true))
+		r.supersedeSecret()
+
+		var mu sync.Mutex
+		var crashes []*vfs.Mem
+		r.fault.Store(new(func(op vfs.Op) error {
+			mu.Lock()
+			defer mu.Unlock()
+			if op.Changes() {
+				crashes = append(crashes, r.disk.Synced())
+			}
+			return nil
+		}))
+		r.b.EraseRemoved(t.Context())
+		r.fault.Store(nil)
+		synctest.Wait()
+		r.expectSecret("after the erasure", false)
+
+		n := newTestNode(t)
+		for i, crashed := range crashes {
+			n.stop()
+			n.disk, n.saved = crashed, r.saved
+			n.start()
+			n.commit()
+			synctest.Wait() // until the unused segments are freed
+			n.powerCut()
+			if waiting, _ := n.queueNamed("q").sm.Retries(); waiting != 1 {
+				t.Fatalf("after crash %d, the message does not wait for its retry", i)
+			}
+		}
+	})
+}

@@ -40,6 +40,8 @@ type Replay struct {
 	// checkpointAt is the position of the checkpoint in use. stoppedAt is that of the checkpoint
 	// of a clean stop that no start has followed. 0 means none.
 	checkpointAt, stoppedAt Position
+	// statedAt is the last state record, while only copies in its segment have followed it. Otherwise 0.
+	statedAt Position
 }
 
 // Backlog is the content of one queue during a replay.
@@ -179,6 +181,7 @@ func (r *Replay) Publish(pos Position, targets []Target, payload []byte, moved b
 	if err != nil {
 		return 0, err
 	}
+	r.keepStatesOfCopy(pos, moved)
 	kind := r.changeFor(pos, moved)
 	for _, t := range targets {
 		e := queue.Entry{Seq: t.Seq, Pos: pos, Expiry: t.Expiry, Due: m.due, Size: uint32(len(m.body)), Journaled: true}
@@ -201,6 +204,18 @@ func (r *Replay) Publish(pos Position, targets []Target, payload []byte, moved b
 	}
 	r.limitMemory()
 	return weight(uint32(len(m.body))), nil
+}
+
+// keepStatesOfCopy keeps the segment with the states of a copy that begins a further segment, until a
+// checkpoint has them. A crash may have cut off their repetition; see Store.appendCopies.
+func (r *Replay) keepStatesOfCopy(pos Position, moved bool) {
+	switch {
+	case !moved:
+		r.statedAt = 0
+	case r.statedAt != 0 && !r.j.SameSegment(r.statedAt, pos):
+		r.j.Keep(r.statedAt)
+		r.statedAt = 0
+	}
 }
 
 // changeFor returns the effect of a publish record. A copy made by compaction replaces the original.

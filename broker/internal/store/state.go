@@ -106,7 +106,8 @@ func readMessageState(in *uvarint.Reader, kind uint64) (s queue.State) {
 }
 
 // State implements journal.StateReplay.
-func (r *Replay) State(_ Position, body []byte) error {
+func (r *Replay) State(pos Position, body []byte) error {
+	r.statedAt = pos
 	in := uvarint.Reader{Rest: body}
 	nextQueue := func() *Backlog {
 		if q := r.backlogs[in.Next()]; q != nil {
