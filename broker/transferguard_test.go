@@ -126,6 +126,24 @@ func TestStreamKeepsTheMessagesOfEarlierRequests(t *testing.T) {
 	}
 }
 
+// Two of these dead letters do not fit into one chunk, so each begins a segment with the declaration.
+func TestDeadLetterStreamAllowsForItsSegmentHeaders(t *testing.T) {
+	const size, limit = 17_000, 1_000_000
+	name := strings.Repeat("d", 200)
+	n := newTestNode(t)
+	n.classic("from")
+	n.classic("to", deadLetterTo(name, number("x-max-length", 10))...)
+	n.classic(name, word("x-queue-type", "stream"), number("x-max-length-bytes", limit), number("x-stream-max-segment-size-bytes", 1000))
+	n.put("from", repeated(strings.Repeat("m", size), 100))
+	log := n.stream(name).stream.Log
+	end := log.AppendedBytes() + log.Headroom()
+	r := n.transfer(Transfer{Browse: Browse{Queue: "from"}, Deed: Move, To: "to"})
+	n.commit()
+	if unused := end - log.AppendedBytes(); unused < 0 || unused > 2*size {
+		t.Errorf("%d messages have left %d bytes of the stream's room", r.Done, unused)
+	}
+}
+
 func TestDeadLetterStreamKeepsTheTransferredMessages(t *testing.T) {
 	for _, size := range []int{1, 1000} {
 		n := newTestNode(t)

@@ -274,7 +274,7 @@ func (p *Queue) storeDeadLetter(l *letter) {
 	m := l.route.Letter()
 	defer m.Release()
 	if p.f.Guarded() {
-		p.streamRoom().TakeChunk()
+		p.streamRoom().TakeChunk(m)
 	}
 	p.force(m, queue.Source{})
 }

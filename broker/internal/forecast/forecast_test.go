@@ -95,8 +95,8 @@ func (r *fakeRoom) Take(*message.Message) bool {
 	return !r.Exceeded()
 }
 
-func (r *fakeRoom) TakeChunk()     { *r-- }
-func (r *fakeRoom) Exceeded() bool { return *r < 0 }
+func (r *fakeRoom) TakeChunk(*message.Message) { *r-- }
+func (r *fakeRoom) Exceeded() bool             { return *r < 0 }
 
 // settingsOf parses words such as "max=1 dlx=b".
 func settingsOf(words string) *catalog.Effective {

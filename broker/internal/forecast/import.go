@@ -72,7 +72,7 @@ func (b *importBatch) MessageAt(at queue.Place) *message.Message {
 type assumedRoom struct{ full bool }
 
 func (r assumedRoom) Take(*message.Message) bool { return !r.full }
-func (r assumedRoom) TakeChunk()                 {}
+func (r assumedRoom) TakeChunk(*message.Message) {}
 func (r assumedRoom) Exceeded() bool             { return r.full }
 
 func (f *Forecast) addImported(feeders []Source, messages []Imported) (verdicts []Verdict) {

@@ -76,7 +76,7 @@ type Route struct {
 // StreamRoom is the space that remains below a stream's size limit.
 type StreamRoom interface {
 	Take(*message.Message) (fits bool)
-	TakeChunk() // charges the overhead of one chunk
+	TakeChunk(*message.Message) // charges the overhead of a chunk for that message alone
 	Exceeded() bool
 }
 

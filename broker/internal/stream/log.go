@@ -307,6 +307,15 @@ func (l *Log) startSegment(skip uint64) {
 	l.stateSegment, l.stateSize = l.lastNumber, l.segments[len(l.segments)-1].size
 }
 
+// SegmentSizes returns the size of the state chunk that a new segment would begin with, and the bytes
+// after it from which a segment is full. Both are positive.
+func (l *Log) SegmentSizes() (header, data int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	header = int64(headerSize + len(l.config.Definition) + len(l.appendTracking(nil)))
+	return header, max(l.config.segmentBytes(), 1)
+}
+
 func (l *Log) openChunk(kind Kind, n int) *pool.Buf {
 	buf := l.roomForChunk(headerSize + n)
 	buf.B = buf.B[:len(buf.B)+headerSize]

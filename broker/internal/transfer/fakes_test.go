@@ -122,6 +122,8 @@ func (*fakeLog) Gaps() *stream.Gaps   { return nil }
 func (*fakeLog) AppendedBytes() int64 { return 0 }
 func (l *fakeLog) Headroom() int64    { return l.headroom }
 
+func (*fakeLog) SegmentSizes() (header, data int64) { return 1, 1 << 30 }
+
 // fakeBroker is the Source, the Target and the browse.Source of a transfer.
 type fakeBroker struct {
 	browse.Source // the methods that no test reaches

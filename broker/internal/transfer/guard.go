@@ -153,7 +153,7 @@ func (g *Guard) AdmitImport(to []Queue, m *message.Message, v forecast.Verdict) 
 		if !q.IsLimitedStream() {
 			continue
 		}
-		g.streamRoom(q).TakeChunk()
+		g.streamRoom(q).TakeChunk(m)
 		g.admitToStream(q, m)
 		if g.stopped[q] != nil {
 			return true, g.stopped[q]

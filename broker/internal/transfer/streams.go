@@ -12,8 +12,7 @@ import (
 )
 
 // chunkOverhead is an upper estimate of the bytes that a stream stores for a chunk, beside its messages.
-// It includes the header of a segment, because a chunk can fill a small one.
-const chunkOverhead = 128
+const chunkOverhead = 96
 
 // Log is the part of stream.Log that a Guard reads.
 type Log interface {
@@ -21,6 +20,7 @@ type Log interface {
 	Gaps() *stream.Gaps
 	Headroom() int64
 	AppendedBytes() int64
+	SegmentSizes() (header, data int64)
 }
 
 // streamRoom tracks the size limit of a stream during an action. The stream itself accepts every
@@ -29,6 +29,8 @@ type streamRoom struct {
 	log   Log
 	bytes int64  // until the limit
 	first uint64 // the oldest offset when the request began
+
+	segmentHeader, segmentData int64 // see Log.SegmentSizes; 0 before the first TakeChunk
 
 	// These are set if bytes protects the transferred messages; see Guard.streamRoom.
 	guarded bool
@@ -58,7 +60,18 @@ func (r *streamRoom) Take(m *message.Message) bool {
 	return r.bytes >= 0
 }
 
-func (r *streamRoom) TakeChunk()     { r.bytes -= chunkOverhead }
+// TakeChunk charges a chunk for m alone, and that chunk's share of a segment's header. correct would
+// come too late, because dead letters reach the stream after the transfer has admitted them.
+func (r *streamRoom) TakeChunk(m *message.Message) {
+	if r.segmentHeader == 0 {
+		r.segmentHeader, r.segmentData = r.log.SegmentSizes()
+		r.bytes -= r.segmentHeader // of the last segment, which the shares do not cover until it is full
+	}
+	filled := min(store.RecordSize(m, 0)+chunkOverhead, r.segmentData)
+	share := (r.segmentHeader*filled + r.segmentData - 1) / r.segmentData
+	r.bytes -= chunkOverhead + share
+}
+
 func (r *streamRoom) Exceeded() bool { return r.bytes < 0 }
 
 // correct applies the stream's real growth, because the estimate in Take omits the headers of chunks
