@@ -138,6 +138,10 @@ func (s *Store) appendCopies(b *copyBatch) {
 			stated = s.appendStates(b)
 		}
 	}
+	// A replay removes the de-duplication key of a copy in the trash when it meets a later mark.
+	if marks := b.appendMarks(nil); len(marks) > 0 {
+		b.last = s.j.AppendState(marks)
+	}
 	for _, q := range b.queues {
 		q.Moves = slices.DeleteFunc(q.Moves, func(m queue.Move) bool { return m.To == 0 })
 		for i := range q.Moves {
@@ -169,10 +173,7 @@ func (s *Store) encodeStates(b *copyBatch) (items []byte) {
 			items = q.Mark.append(items, q.ID)
 		}
 	}
-	for _, q := range b.queues {
-		items = append(items, q.Trashed...)
-	}
-	return items
+	return b.appendMarks(items)
 }
 
 // relocate waits until the copies are committed, then points the queues at them. A message that

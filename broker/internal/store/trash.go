@@ -39,6 +39,14 @@ func encodeMarks(queues []*QueueState) (records [][]byte) {
 	return records
 }
 
+// appendMarks appends the marks of the messages that Locate has found.
+func (b *copyBatch) appendMarks(items []byte) []byte {
+	for _, q := range b.queues {
+		items = append(items, q.Trashed...)
+	}
+	return items
+}
+
 // replayMarks applies a trash.StateItem.
 func (r *Replay) replayMarks(q *Backlog, in *uvarint.Reader) {
 	q.marks.Read(in, func(m trash.Mark) {
