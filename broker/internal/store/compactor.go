@@ -48,6 +48,7 @@ type compactor struct {
 	surveyAt   time.Time              // no survey starts earlier
 	checkpoint Position               // of the last checkpoint
 	size       int64                  // of the last checkpoint, in bytes
+	keptStates bool                   // the replay has kept a segment until the next checkpoint
 	summary    struct {
 		ended    time.Time
 		took     time.Duration
@@ -282,12 +283,12 @@ func (s *Store) surveyWhenDue() {
 	c.surveyAt = began.Add(min(captureRatio*time.Since(began), maxCaptureDelay))
 }
 
-// checkpointWhenDue writes a checkpoint when replay would take too long without one, or when the
-// disk is nearly full and a checkpoint would free segments.
+// checkpointWhenDue writes a checkpoint when replay would take too long without one. It also writes one
+// that would free segments, if the disk is nearly full or the replay has kept them.
 func (s *Store) checkpointWhenDue() {
 	c, j := &s.compactor, s.j
 	due := j.Tail(c.checkpoint) >= max(cmp.Or(s.checkpointBytes, defaultCheckpointBytes), checkpointRatio*c.size)
-	frees := (j.Low() || c.conditions.Tight() && s.affords(c.size)) && j.Kept()
+	frees := (j.Low() || (c.conditions.Tight() || c.keptStates) && s.affords(c.size)) && j.Kept()
 	if frees || due && s.affords(c.size) {
 		s.writeCheckpoint()
 	}
@@ -298,11 +299,11 @@ func (s *Store) writeCheckpoint() {
 	pos, size, err := s.checkpoint(false)
 	switch {
 	case err == nil:
-		c.checkpoint, c.size = pos, size
+		c.checkpoint, c.size, c.keptStates = pos, size, false
 	case errors.Is(err, journal.ErrTopology), errors.Is(err, ErrBusy), errors.Is(err, errNoSpace):
 		s.options.Log.Debug("checkpoint postponed", "reason", err)
 	default:
 		s.options.Log.Warn("cannot write checkpoint; crash recovery will take longer", "error", err)
-		c.checkpoint, c.size = pos, size
+		c.checkpoint, c.size, c.keptStates = pos, size, false
 	}
 }

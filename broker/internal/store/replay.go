@@ -41,7 +41,8 @@ type Replay struct {
 	// of a clean stop that no start has followed. 0 means none.
 	checkpointAt, stoppedAt Position
 	// statedAt is the last state record, while only copies in its segment have followed it. Otherwise 0.
-	statedAt Position
+	statedAt   Position
+	keptStates bool // see keepStatesOfCopy
 }
 
 // Backlog is the content of one queue during a replay.
@@ -102,6 +103,7 @@ func (s *Store) Open(r *Replay, accept func(complete bool) error, opened func() 
 	if err != nil {
 		return stats, err
 	}
+	s.compactor.keptStates = r.keptStates // the compactor starts later
 	s.TopologySaved(s.options.After)
 	if err = opened(); err != nil {
 		s.j.Close()
@@ -214,7 +216,7 @@ func (r *Replay) keepStatesOfCopy(pos Position, moved bool) {
 		r.statedAt = 0
 	case r.statedAt != 0 && !r.j.SameSegment(r.statedAt, pos):
 		r.j.Keep(r.statedAt)
-		r.statedAt = 0
+		r.statedAt, r.keptStates = 0, true
 	}
 }
 
