@@ -6,7 +6,9 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"runtime"
 	"strconv"
+	"syscall"
 )
 
 // Ports that no system gives to clients by itself. One of those may be taken by whoever connects somewhere, between the
@@ -55,13 +57,26 @@ func reserve(port int) (io.Closer, error) {
 	if err != nil {
 		return nil, err
 	}
-	l, err := net.Listen("tcp", address)
-	if err != nil {
+	if err := probe(address); err != nil {
 		reservation.Close()
 		return nil, err
 	}
-	l.Close()
 	return reservation, nil
+}
+
+// probe reports whether a program can listen on a TCP address.
+func probe(address string) error {
+	// A child that is forked meanwhile would keep the listener open until its exec. On some other
+	// systems, package net takes this lock itself.
+	if runtime.GOOS == "linux" {
+		syscall.ForkLock.RLock()
+		defer syscall.ForkLock.RUnlock()
+	}
+	l, err := net.Listen("tcp", address)
+	if err != nil {
+		return err
+	}
+	return l.Close()
 }
 
 // candidate returns the next port to try.
