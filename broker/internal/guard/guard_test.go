@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"bytes"
 	"strings"
 	"testing"
 
@@ -38,6 +39,7 @@ var vhost = routeMap{
 	Queue("work"):       {{To: Exchange("dead")}},
 	Exchange("dead"):    {{To: Queue("payroll-0"), Prefix: "pay"}, {To: Queue("work")}},
 	Queue("retry"):      {{To: Exchange(""), ByName: true}},
+	Queue("relay"):      {{To: Queue("work"), Prefix: "relay"}},
 }
 
 func guardWith(protocol string, permission acl.Permission, op acl.Operation) *Guard {
@@ -48,11 +50,16 @@ func guardWith(protocol string, permission acl.Permission, op acl.Operation) *Gu
 
 func TestGuardRefusesOnlyWhatReachesTheTopic(t *testing.T) {
 	write, read, describe := guardWith("MQTT", acl.Deny, acl.Write), guardWith("MQTT", acl.Deny, acl.Read), guardWith("MQTT", acl.Deny, acl.Describe)
-	send := func(queue, key string) *base.Error { return write.CheckMessage(Queue(queue), [][]byte{[]byte(key)}) }
+	send := func(queue, keys string) *base.Error {
+		return write.CheckMessage(Queue(queue), bytes.Fields([]byte(keys)))
+	}
 	for i, c := range []struct{ admitted, refused *base.Error }{
 		{send("work", "orders"), send("work", "pay.1")},
 		{send("retry", "work"), send("retry", "payroll-0")},
 		{send("retry", "spare"), send("retry", "next")},
+		// Each route on the way can accept another of a message's keys.
+		{send("relay", "pay.1 orders"), send("relay", "pay.1 relay")},
+		{send("retry", "work orders"), send("retry", "work pay.1")},
 		{write.CheckDeletion(Queue("work")), write.CheckDeletion(Queue("spare"))},
 		{write.CheckRoutes(Queue("q"), Route{To: Queue("copy")}), write.CheckRoutes(Queue("q"), Route{To: Queue("retry")})},
 		{write.Check(acl.Read, Queue("payroll-0")), describe.Check(acl.Read, Queue("payroll-0"))},

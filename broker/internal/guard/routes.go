@@ -1,6 +1,7 @@
 package guard
 
 import (
+	"iter"
 	"strings"
 
 	"github.com/firemq/firemq/broker/internal/base"
@@ -24,6 +25,9 @@ type position struct {
 	key    string
 	hasKey bool // false if it can have any key
 	byName bool
+	// With ownKeys, it has the keys that the walk was given in place of key. Each route can accept
+	// another of them, so they cannot be followed one by one.
+	ownKeys bool
 }
 
 // everyQueue stands for the destinations of the default exchange, if the key is unknown.
@@ -44,28 +48,47 @@ func (p position) follow(r Route) (next position, accepted bool) {
 	return p, true
 }
 
+// successors yields the positions behind a route. keys are those of position.ownKeys.
+func (p position) successors(r Route, keys []string) iter.Seq[position] {
+	if !p.ownKeys {
+		keys = []string{p.key}
+	}
+	return func(yield func(position) bool) {
+		for _, p.key = range keys {
+			next, accepted := p.follow(r)
+			if next.ownKeys {
+				next.key = ""
+			}
+			if accepted && !yield(next) {
+				return
+			}
+		}
+	}
+}
+
 // walk visits each position that a message can reach. It follows the routes of those for which visit
 // returns true.
-func (g *Guard) walk(start position, visit func(position) bool) {
+func (g *Guard) walk(start position, keys []string, visit func(position) bool) {
 	seen := map[position]bool{start: true}
 	for pending := []position{start}; len(pending) > 0; pending = pending[1:] {
 		if !visit(pending[0]) {
 			continue
 		}
 		for _, r := range g.topology.Routes(pending[0].Object) {
-			next, accepted := pending[0].follow(r)
-			if accepted && !seen[next] {
-				seen[next] = true
-				pending = append(pending, next)
+			for next := range pending[0].successors(r, keys) {
+				if !seen[next] {
+					seen[next] = true
+					pending = append(pending, next)
+				}
 			}
 		}
 	}
 }
 
 // reach returns a topic that denies Write and that the message can reach.
-func (g *Guard) reach(start position) (found denial) {
+func (g *Guard) reach(start position, keys ...string) (found denial) {
 	var withAnyKey []Object
-	g.walk(start, func(p position) bool {
+	g.walk(start, keys, func(p position) bool {
 		if !found.applies() {
 			found = g.denialAt(p)
 		}
@@ -119,18 +142,24 @@ func (g *Guard) Harmless(o Object) bool {
 
 // CheckMessage checks one message for an object. keys include those of CC and BCC.
 func (g *Guard) CheckMessage(o Object, keys [][]byte) *base.Error {
-	e := g.Check(acl.Write, o)
-	for i := 0; i < len(keys) && e == nil; i++ {
-		e = g.CheckRoutes(o, Route{To: o, NewKey: new(string(keys[i]))})
+	if e := g.Check(acl.Write, o); e != nil || !g.Restricts(acl.Write) {
+		return e
 	}
-	return e
+	texts := make([]string, len(keys))
+	for i, key := range keys {
+		texts[i] = string(key)
+	}
+	return g.refusal(o, g.reach(position{Object: o, hasKey: true, ownKeys: true}, texts...), reachable)
 }
+
+// reachable is the relation of an object to the result of reach.
+const reachable = ", which its messages can reach"
 
 // CheckRoutes checks the routes that the user adds to an object.
 func (g *Guard) CheckRoutes(from Object, routes ...Route) (e *base.Error) {
 	for i := 0; i < len(routes) && e == nil && g.Restricts(acl.Write); i++ {
 		start, _ := position{}.follow(routes[i])
-		e = g.refusal(from, g.reach(start), ", which its messages can reach")
+		e = g.refusal(from, g.reach(start), reachable)
 	}
 	return e
 }
@@ -158,7 +187,7 @@ func (g *Guard) checkCopies(o Object) *base.Error {
 }
 
 func (g *Guard) markCopies(exchange, topic string) {
-	g.walk(position{Object: Exchange(exchange)}, func(p position) bool {
+	g.walk(position{Object: Exchange(exchange)}, nil, func(p position) bool {
 		g.copies[p.Object] = topic
 		return true
 	})
