@@ -190,6 +190,20 @@ func TestSimulationOfPreviews(t *testing.T) {
 	}
 }
 
+// The copies that c refuses and passes on are no loss if d refuses them too, but they can take d's room
+// from the dead letters of b.
+func TestPreviewAllowsForRefusedCopiesThatComeFirst(t *testing.T) {
+	n := newTestNode(t)
+	n.classic("d", number("x-max-length", 1), word("x-overflow", "reject-publish"))
+	n.classic("b", number("x-max-length", 0), n.deadLetterToAll("after.b", "d"))
+	n.classic("c", number("x-max-length", 0), word("x-overflow", "reject-publish-dlx"), n.deadLetterToAll("after.c", "d"))
+	n.classic("a", n.deadLetterToAll("after.a", "b", "c"))
+	n.put("a", "1 2 3")
+	if preview := n.dryRun(n.policyUpdate("^a$", number("max-length", 0)).Run); preview.Lost != 3 {
+		t.Errorf("the preview loses %d messages, but b can lose all 3", preview.Lost)
+	}
+}
+
 // The forecast of a close reads only a sample of the dead letters, and copies only the head of a long
 // queue. Both omit priorities, which decide the sizes of the messages that leave.
 func TestPreviewOfALargeCloseFollowsPriorities(t *testing.T) {

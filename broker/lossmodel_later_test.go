@@ -31,6 +31,18 @@ func TestSimulationOfLaterLosses(t *testing.T) {
 	})
 }
 
+func TestPreviewCountsArrivalsAndTheMessagesThatTheyDisplace(t *testing.T) {
+	n := newTestNode(t)
+	n.classic("b")
+	n.classic("a", number("x-message-ttl", 60_000), n.deadLetterToAll("after.a", "b"))
+	n.put("a", "1 2 3")
+	n.put("b", "4 5 6")
+	preview := n.dryRun(n.policyUpdate("^b$", number("max-length", 3), number("message-ttl", 1000)).Run)
+	if preview.Lost != 0 || preview.AtRisk != 6 {
+		t.Errorf("%d messages are lost and %d at risk, want 0 and 6", preview.Lost, preview.AtRisk)
+	}
+}
+
 // newRoutedModel dead-letters through exchanges. The order of goroutines must not change the number of
 // survivors, so each message has one destination, and timers rarely coincide.
 func newRoutedModel(t *testing.T, seed uint64) *lossModel {

@@ -433,11 +433,11 @@ func (p *Queue) offer(feeder *Queue, l *letter) bool {
 		p.enqueue(&l.attributes, l.size, l.source)
 		return true
 	}
-	p.arrivals.noteRefusal(len(l.route.Targets))
+	p.arrivals.noteRefusal(len(l.route.Targets) > 1 || feeder.arrivals.passesRefused)
 	if p.forwardsRefused() && !p.f.Guarded() { // a guarded transfer stops here
-		p.busy = true
+		p.busy, p.arrivals.passesRefused = true, true
 		p.deadLetter(l.source, l.size, queue.MaxLen)
-		p.busy = false
+		p.busy, p.arrivals.passesRefused = false, false
 		p.forwardAllIfUnordered()
 	}
 	return false

@@ -74,6 +74,9 @@ func (p *Queue) expectArrivals(n int) {
 		return
 	}
 	cfg := &p.settings.Config
+	if p.expiresSooner() {
+		n += displaced(p.q, cfg, n)
+	}
 	if cfg.Overflow == queue.DropHead || cfg.MessageTTL == 0 {
 		held := p.q.Contents().Messages
 		n += held[inventory.Delayed] + held[inventory.Retrying] + held[inventory.Unacked]
@@ -84,6 +87,15 @@ func (p *Queue) expectArrivals(n int) {
 	if !fits {
 		p.Warn(n, "The limit can drop more later, because up to %s can still become ready or arrive from other objects.")
 	}
+}
+
+// displaced bounds the ready messages that n arrivals push out of a queue before they expire there. The
+// queue can lose both.
+func displaced(q Source, cfg *queue.Config, n int) int {
+	if cfg.Overflow != queue.DropHead || cfg.MessageTTL == queue.None || cfg.MaxLength == queue.None && cfg.MaxBytes == queue.None {
+		return 0
+	}
+	return min(n, q.Contents().Messages[inventory.Ready])
 }
 
 // LosesPersistence reports whether only the first of two queues stores transient messages.

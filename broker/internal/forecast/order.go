@@ -37,8 +37,10 @@ type arrivalOrder struct {
 	removedArrival bool
 	emptied        bool // see forwardAllIfUnordered
 
+	passesRefused bool // the queue is dead-lettering a message that it has refused
+
 	refused       int
-	refusedShared int // the part of refused that had further targets
+	refusedShared int // the part of refused that need not be a loss, because another queue has it too
 }
 
 // nextStep begins a trim.
@@ -69,9 +71,9 @@ func (o *arrivalOrder) noteRemoval(e *queue.Entry) {
 	o.removedArrival = o.removedArrival || e.Seq >= o.firstSeq
 }
 
-func (o *arrivalOrder) noteRefusal(targets int) {
+func (o *arrivalOrder) noteRefusal(shared bool) {
 	o.refused++
-	if targets > 1 {
+	if shared {
 		o.refusedShared++
 	}
 }

@@ -79,7 +79,8 @@ func (o *Outlook) checkRoute(q Source, today *Routes) {
 		return
 	}
 	expiring, others := o.leaving(q)
-	others += o.inflowOf(q).passing
+	in := o.inflowOf(q)
+	others += in.passing + displaced(q, &s.Config, in.arriving)
 	if expiring.Total()+others == 0 {
 		return
 	}
