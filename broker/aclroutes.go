@@ -11,6 +11,7 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/acl"
+	"github.com/firemq/firemq/internal/frames/amqp10"
 	"github.com/firemq/firemq/route"
 )
 
@@ -191,6 +192,17 @@ func (c *Conn) guardMessage(m *message.Message, queues []*Queue) (harmless bool,
 		}
 	}
 	return keys == nil, nil
+}
+
+// guardAnnotations refuses further routing keys for a delivered message, unless no key can lead from
+// its queue to a denied topic. No lock is held.
+func (c *Conn) guardAnnotations(q *Queue, annotations amqp10.Entries) *Error {
+	g := c.rights.Guard()
+	if !g.Restricts(acl.Write) || len(headers.CCKeys((&amqp10.Message{Annotations: annotations}).AppendHeaders(nil))) == 0 {
+		return nil
+	}
+	o := guard.Queue(q.name)
+	return g.CheckRoutes(o, guard.Route{To: o})
 }
 
 // guardNewQueue checks a queue that is not in the topology yet, with the policies that it will have.

@@ -50,7 +50,7 @@ func (b *Broker) properties(m *message.Message) (table.Properties, error) {
 
 // Annotate sets annotations, given as the entries of an AMQP 1.0 map, on an unacked delivery that
 // is about to be rejected. Only the message in memory changes, not its journal record. Errors:
-// ResourceError if the properties would exceed limit bytes, InternalError, ErrReadWait.
+// ResourceError if the properties would exceed limit bytes, AccessRefused, InternalError, ErrReadWait.
 func (ch *Channel) Annotate(tag uint64, annotations []byte, limit int) *Error {
 	if ch.timedOut != nil && ch.timedOut.Has(tag) { // its queue has taken it back
 		return nil
@@ -67,10 +67,13 @@ func (ch *Channel) annotate(tag uint64, annotations []byte, limit int) *Error {
 	ch.peer.Lock()
 	delivery := *ch.unacked.At(ch.unacked.Find(tag))
 	ch.peer.Unlock()
-	if delivery.Consumer.IsStream() { // neither redelivers nor dead-letters
+	if delivery.Consumer != nil && delivery.Consumer.IsStream() { // neither redelivers nor dead-letters
 		return nil
 	}
 	b, q := ch.conn.b, delivery.Queue
+	if e := ch.conn.guardAnnotations(q, annotations); e != nil {
+		return e
+	}
 	q.mu.Lock() // keeps paging and compaction away from the entry
 	defer q.mu.Unlock()
 	if q.deleted {

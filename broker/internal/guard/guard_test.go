@@ -2,6 +2,7 @@ package guard
 
 import (
 	"bytes"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -75,6 +76,24 @@ func TestGuardRefusesOnlyWhatReachesTheTopic(t *testing.T) {
 	}
 	if n := testing.AllocsPerRun(10, func() { write.Harmless(Queue("copy")) }); n != 0 {
 		t.Errorf("%v allocations for a harmless queue", n)
+	}
+}
+
+func TestKeysThatNameManyQueuesAreExpandedOnce(t *testing.T) {
+	const queues = 100
+	routes, keys := routeMap{}, make([]string, queues)
+	for i := range keys {
+		keys[i] = fmt.Sprint("q", i)
+		routes[Queue(keys[i])] = []Route{{To: Exchange(""), ByName: true}}
+	}
+	visits := 0
+	(&Guard{topology: routes}).walk(position{Object: Queue("q0"), hasKey: true, ownKeys: true}, keys, func(position) bool {
+		visits++
+		keys[0] = fmt.Sprint("new", visits) // a further expansion would visit this name
+		return true
+	})
+	if visits != queues+1 {
+		t.Errorf("%d visits, want %d", visits, queues+1)
 	}
 }
 

@@ -33,6 +33,8 @@ type position struct {
 // everyQueue stands for the destinations of the default exchange, if the key is unknown.
 var everyQueue = Exchange("")
 
+func (r Route) leadsToEveryQueue() bool { return r.To == everyQueue && r.NewKey == nil }
+
 func (p position) follow(r Route) (next position, accepted bool) {
 	if p.hasKey && (!strings.HasPrefix(p.key, r.Prefix) || r.Exact && p.key != r.Prefix) {
 		return p, false
@@ -59,7 +61,8 @@ func (p position) successors(r Route, keys []string) iter.Seq[position] {
 			if next.ownKeys {
 				next.key = ""
 			}
-			if accepted && !yield(next) {
+			// Only the default exchange has another successor for each key.
+			if accepted && (!yield(next) || !r.leadsToEveryQueue()) {
 				return
 			}
 		}
@@ -70,11 +73,18 @@ func (p position) successors(r Route, keys []string) iter.Seq[position] {
 // returns true.
 func (g *Guard) walk(start position, keys []string, visit func(position) bool) {
 	seen := map[position]bool{start: true}
+	keysNamedQueues := false // that gives the same positions from every object
 	for pending := []position{start}; len(pending) > 0; pending = pending[1:] {
 		if !visit(pending[0]) {
 			continue
 		}
 		for _, r := range g.topology.Routes(pending[0].Object) {
+			if pending[0].ownKeys && r.leadsToEveryQueue() && r.Prefix == "" && !r.Exact {
+				if keysNamedQueues {
+					continue
+				}
+				keysNamedQueues = true
+			}
 			for next := range pending[0].successors(r, keys) {
 				if !seen[next] {
 					seen[next] = true
