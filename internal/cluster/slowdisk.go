@@ -89,8 +89,7 @@ func (d *diskSpeed) compareDisks(self uint64, m membership, reports map[string]r
 	stillStalls := false
 	for _, x := range peers {
 		r := reports[x.Name]
-		// The samples include the wait for a CPU after each fsync.
-		if muchSlower(d.syncs.fastest(), max(r.SyncTime, time.Duration(d.cpuWait.Load())), minSlowdown) {
+		if d.syncs.slowBeside(r.SyncTime, time.Duration(d.cpuWait.Load())) {
 			faster = append(faster, x)
 		}
 		// The disk of a node that lags has less to write, and can look better for that reason alone.
@@ -137,9 +136,15 @@ func (s *syncTimes) add(took time.Duration, bytes int) {
 	s.count++
 }
 
-// fastest and typical return 0 until there are enough samples.
-func (s *syncTimes) fastest() time.Duration { return slices.Min(s.perUnit[:]) }
+// slowBeside reports whether every sample took much longer than another disk's typical write. A sample
+// includes one wait for a CPU, whatever its size. That wait and minSlowdown therefore apply to the whole
+// write: the batches of a slow follower grow with its fsync, so its time per syncUnit stays short.
+func (s *syncTimes) slowBeside(other, cpuWait time.Duration) bool {
+	return muchSlower(slices.Min(s.whole[:]), max(other, cpuWait), minSlowdown) &&
+		muchSlower(slices.Min(s.perUnit[:]), other, 0)
+}
 
+// typical returns 0 until there are enough samples.
 func (s *syncTimes) typical() time.Duration {
 	if s.count < syncSamples {
 		return 0

@@ -101,6 +101,34 @@ func TestOnlyALeaderWithASlowerDiskHandsOver(t *testing.T) {
 	}
 }
 
+// Commits do not wait for a slow follower, so its batches grow with the duration of its fsync.
+func TestFollowerWithLargeBatchesIsReportedOnlyIfSlow(t *testing.T) {
+	const batch = 8 * tailStep // all that the leader sends without a response
+	m := membership{Members: []member{{Name: "a", ID: 1, Voter: true}, {Name: "b", ID: 2, Voter: true}, {Name: "c", ID: 3, Voter: true}}}
+	peer := report{diskReport: diskReport{SyncTime: time.Millisecond}}
+	reports := map[string]report{"a": peer, "b": peer}
+	for _, c := range []struct {
+		name  string
+		write diskReading
+		slow  bool
+	}{
+		{"slow fsync", diskReading{took: 200 * time.Millisecond, bytes: batch}, true},
+		{"slow fsync and a busy CPU", diskReading{took: 200 * time.Millisecond, cpuWait: 10 * time.Millisecond, bytes: batch / 2}, true},
+		{"healthy disk at 125 MiB/s", diskReading{took: 64 * time.Millisecond, bytes: batch}, false},
+		{"healthy disk without CPU time", diskReading{took: 8 * time.Millisecond, cpuWait: 200 * time.Millisecond, bytes: batch}, false},
+	} {
+		var follower diskSpeed
+		for elapsed := time.Duration(0); elapsed < 20*time.Second; elapsed += reportInterval {
+			follower.noteWrite(time.Unix(0, 0).Add(elapsed), c.write.took+c.write.cpuWait, c.write.bytes)
+			follower.noteCPUWait(c.write.cpuWait)
+			follower.compareDisks(3, m, reports, peer)
+		}
+		if slow := follower.diskReport().DiskSlow; slow != c.slow {
+			t.Errorf("%s: slow is %t after 20 s, want %t", c.name, slow, c.slow)
+		}
+	}
+}
+
 func TestSlowDiskVerdictExpiresWithoutWrites(t *testing.T) {
 	v := diskVerdict{slow: true, score: slowReadings}
 	for i := 1; i <= idleReadings; i++ {
