@@ -31,6 +31,10 @@ func bucketEnv(server *buckettest.Server, url string) []string {
 
 // emptyBucket bounds the campaign's memory, because no point expires within an hour.
 func (c *campaign) emptyBucket() {
+	// The status omits a deleted stream's segments before the index has committed their removal. A kill
+	// would bring them back without their objects, but a clean stop completes the commit.
+	terminate(c, c.healthy())()
+	c.healthy()
 	start := onAll(kill)(c, nil)
 	c.discard(c.bucket) // a request may still be in flight, so the nodes get a new server
 	c.startBucket()
