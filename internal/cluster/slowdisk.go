@@ -28,6 +28,8 @@ const (
 	syncSamples = 16
 	// syncUnit is the size to which a longer write is scaled, because the nodes' batches differ.
 	syncUnit = 256 << 10
+	// minUnitTime is what a healthy disk may need for a syncUnit, however fast the others' small writes are.
+	minUnitTime = time.Millisecond
 
 	// A reading is taken once per reportInterval.
 	slowReadings = int(10 * time.Second / reportInterval)
@@ -136,12 +138,12 @@ func (s *syncTimes) add(took time.Duration, bytes int) {
 	s.count++
 }
 
-// slowBeside reports whether every sample took much longer than another disk's typical write. A sample
-// includes one wait for a CPU, whatever its size. That wait and minSlowdown therefore apply to the whole
-// write: the batches of a slow follower grow with its fsync, so its time per syncUnit stays short.
+// slowBeside reports whether every sample took much longer than another disk's typical write. The wait
+// for a CPU and minSlowdown apply to the whole write, because the batches of a slow follower grow with
+// its fsync, so that its time per syncUnit stays short.
 func (s *syncTimes) slowBeside(other, cpuWait time.Duration) bool {
 	return muchSlower(slices.Min(s.whole[:]), max(other, cpuWait), minSlowdown) &&
-		muchSlower(slices.Min(s.perUnit[:]), other, 0)
+		muchSlower(slices.Min(s.perUnit[:]), max(other, minUnitTime), 0)
 }
 
 // typical returns 0 until there are enough samples.

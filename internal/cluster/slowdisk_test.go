@@ -105,7 +105,7 @@ func TestOnlyALeaderWithASlowerDiskHandsOver(t *testing.T) {
 func TestFollowerWithLargeBatchesIsReportedOnlyIfSlow(t *testing.T) {
 	const batch = 8 * tailStep // all that the leader sends without a response
 	m := membership{Members: []member{{Name: "a", ID: 1, Voter: true}, {Name: "b", ID: 2, Voter: true}, {Name: "c", ID: 3, Voter: true}}}
-	peer := report{diskReport: diskReport{SyncTime: time.Millisecond}}
+	peer := report{diskReport: diskReport{SyncTime: 100 * time.Microsecond}}
 	reports := map[string]report{"a": peer, "b": peer}
 	for _, c := range []struct {
 		name  string
@@ -115,6 +115,7 @@ func TestFollowerWithLargeBatchesIsReportedOnlyIfSlow(t *testing.T) {
 		{"slow fsync", diskReading{took: 200 * time.Millisecond, bytes: batch}, true},
 		{"slow fsync and a busy CPU", diskReading{took: 200 * time.Millisecond, cpuWait: 10 * time.Millisecond, bytes: batch / 2}, true},
 		{"healthy disk at 125 MiB/s", diskReading{took: 64 * time.Millisecond, bytes: batch}, false},
+		{"healthy disk with several waits for a CPU", diskReading{took: 48 * time.Millisecond, cpuWait: 10 * time.Millisecond, bytes: batch}, false},
 		{"healthy disk without CPU time", diskReading{took: 8 * time.Millisecond, cpuWait: 200 * time.Millisecond, bytes: batch}, false},
 	} {
 		var follower diskSpeed
