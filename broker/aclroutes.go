@@ -11,7 +11,6 @@ import (
 	"github.com/firemq/firemq/broker/policy"
 	"github.com/firemq/firemq/broker/queue"
 	"github.com/firemq/firemq/internal/acl"
-	"github.com/firemq/firemq/internal/frames/amqp10"
 	"github.com/firemq/firemq/route"
 )
 
@@ -194,15 +193,23 @@ func (c *Conn) guardMessage(m *message.Message, queues []*Queue) (harmless bool,
 	return keys == nil, nil
 }
 
-// guardAnnotations refuses further routing keys for a delivered message, unless no key can lead from
+// guardAddedKeys refuses further routing keys for a delivered message, unless no key can lead from
 // its queue to a denied topic. No lock is held.
-func (c *Conn) guardAnnotations(q *Queue, annotations amqp10.Entries) *Error {
-	g := c.rights.Guard()
-	if !g.Restricts(acl.Write) || len(headers.CCKeys((&amqp10.Message{Annotations: annotations}).AppendHeaders(nil))) == 0 {
-		return nil
-	}
+func (c *Conn) guardAddedKeys(q *Queue) *Error {
 	o := guard.Queue(q.name)
-	return g.CheckRoutes(o, guard.Route{To: o})
+	return c.rights.Guard().CheckRoutes(o, guard.Route{To: o})
+}
+
+// addsKeys reports whether a changed message has a routing key that the original lacks. It reads both
+// messages, because removing an annotation can uncover a CC header.
+func (b *Broker) addsKeys(original, changed *message.Message) bool {
+	before, _ := b.properties(original) // validated when it was published
+	after, _ := b.properties(changed)
+	known := map[string]bool{}
+	for _, key := range headers.CCKeys(before.Headers) {
+		known[string(key)] = true
+	}
+	return slices.ContainsFunc(headers.CCKeys(after.Headers), func(key []byte) bool { return !known[string(key)] })
 }
 
 // guardNewQueue checks a queue that is not in the topology yet, with the policies that it will have.

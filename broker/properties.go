@@ -71,9 +71,7 @@ func (ch *Channel) annotate(tag uint64, annotations []byte, limit int) *Error {
 		return nil
 	}
 	b, q := ch.conn.b, delivery.Queue
-	if e := ch.conn.guardAnnotations(q, annotations); e != nil {
-		return e
-	}
+	keysRefused := ch.conn.guardAddedKeys(q)
 	q.mu.Lock() // keeps paging and compaction away from the entry
 	defer q.mu.Unlock()
 	if q.deleted {
@@ -105,6 +103,10 @@ func (ch *Channel) annotate(tag uint64, annotations []byte, limit int) *Error {
 	a.HasHeaders = true
 	annotated := copyWith(m, a, props)
 	ch.conn.pace.Charge(len(annotated.Bytes()) / bytesPerUnit)
+	if keysRefused != nil && b.addsKeys(m, annotated) {
+		annotated.Release()
+		return keysRefused
+	}
 
 	ch.peer.Lock()
 	defer ch.peer.Unlock()

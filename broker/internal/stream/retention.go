@@ -208,7 +208,8 @@ func (l *Log) isExpired(i int, aged bool) bool {
 }
 
 // removeExpired syncs each removal, so that a crash leaves no gap in the series. For the same reason,
-// a pinned file also keeps the later ones until another Sweep.
+// a pinned file also keeps the later ones until another Sweep. maintainIndex commits the removal of
+// offloaded segments, and recovery expires them again after a crash before that.
 func (l *Log) removeExpired() error {
 	for o := &l.set.o; len(l.expired) > 0 && l.set.mayChangeFile(); l.expired = l.expired[1:] {
 		if l.set.pinned.Has(filepath.Base(l.expired[0])) {

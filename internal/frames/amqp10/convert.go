@@ -223,6 +223,17 @@ func (m *Message) Update(p *table.Properties, now int64) {
 		}
 	}
 	m.Annotations = annotations
+	if _, has := p.Headers.Get(headerCC); !has && slices.Contains(changed, headerCC) {
+		m.hideCC()
+	}
+}
+
+// hideCC adds an empty annotation if the header CC is left in another place, such as the immutable
+// application properties. Its keys would otherwise route the next dead letter.
+func (m *Message) hideCC() {
+	if _, left := m.AppendHeaders(nil).Get(headerCC); left {
+		m.Annotations = append(appendSymbol(m.Annotations, AnnotationCC), codeList0)
+	}
 }
 
 // convert sets everything except the body from another protocol's properties. The sections are
