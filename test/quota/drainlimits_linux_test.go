@@ -211,20 +211,34 @@ func TestHeartbeatIsPostponedAfterAnIncompleteReadAhead(t *testing.T) {
 	r.expectLength("q", others+messages)
 }
 
+// After an orderly close, the broker's heartbeat usually causes the reset. But the kernel can enlarge the
+// broker's socket buffer first, and nothing is then lost. Only an abortive close always resets.
 func TestResetDuringAWaitIsLogged(t *testing.T) {
-	r := start(t, 1, "--memory-limit", "128MiB")
-	// The kernel sizes the broker's socket buffer, so only a blocked write shows that input exceeds it.
-	packets := lastPackets(0, 6000, 10_000)
-	r.closeWithoutReadAhead(1, func(c net.Conn) {
-		must.Succeed(t, c.SetWriteDeadline(time.Now().Add(time.Second/2)))
-		_, err := c.Write(packets)
-		if !errors.Is(err, os.ErrDeadlineExceeded) {
-			t.Fatalf("the write ended with %v", err)
-		}
-	})
-	r.Stop(t)
-	if log := r.Output(); !regexp.MustCompile(`WARN.*its last messages are probably lost.*connection_name=closed .* vhost=/ `).MatchString(log) {
-		t.Errorf("the log does not report the loss:\n%s", log)
+	const size = 10_000
+	packets := lastPackets(0, 6000, size)
+	packetBytes := len(lastPackets(0, 1, size)) - len(lastPackets(0, 0, size))
+	report := regexp.MustCompile(`WARN.*its last messages are probably lost.*connection_name=closed .* vhost=/ `)
+	for name, abortive := range map[string]bool{"orderly close": false, "abortive close": true} {
+		t.Run(name, func(t *testing.T) {
+			r := start(t, 1, "--memory-limit", "128MiB")
+			sent := 0
+			others := r.closeWithoutReadAhead(1, func(c net.Conn) {
+				must.Succeed(t, c.SetWriteDeadline(time.Now().Add(time.Second/2)))
+				n, err := c.Write(packets)
+				if !errors.Is(err, os.ErrDeadlineExceeded) {
+					t.Fatalf("the write ended with %v", err)
+				}
+				sent = n / packetBytes
+				if abortive {
+					must.Succeed(t, c.(*net.TCPConn).SetLinger(0))
+				}
+			})
+			stored := int(r.usage().Messages) - others
+			r.Stop(t)
+			if log := r.Output(); (abortive || stored != sent) && !report.MatchString(log) {
+				t.Errorf("%d of %d messages are stored, but the log reports no loss:\n%s", stored, sent, log)
+			}
+		})
 	}
 }
 
