@@ -63,8 +63,9 @@ func newFaultyHosts(t *testing.T, nodes int) *faultyHosts {
 	for i, node := range h.nodes {
 		node.Options.Data = filepath.Join(h.disks[i].Dir, "data")
 	}
+	// failDuring also sends part of a body as JSON, so the bodies have no character that JSON escapes.
 	for i := range *errorMessages {
-		h.bodies = append(h.bodies, strings.Repeat(fmt.Sprintf("<body %05d>", i), 100))
+		h.bodies = append(h.bodies, strings.Repeat(fmt.Sprintf("[body %05d]", i), 100))
 	}
 	h.start()
 	return h
