@@ -66,6 +66,9 @@ func TestRoutingKeysOfAMQP10DoNotLeadAroundADeny(t *testing.T) {
 				var tag uint64
 				_, e := user.ch.Get(queue, false, func(d *Delivery, _ int) { tag = d.Tag })
 				user.ok(e)
+				if tag == 0 {
+					t.Fatalf("the message has not reached %s", queue)
+				}
 				if modified != "" {
 					e = user.ch.Annotate(tag, []byte(modified), 1<<16)
 					if (e != nil) != c.refused || e != nil && e.Kind != AccessRefused {
