@@ -89,3 +89,33 @@ func TestRoutingKeysOfAMQP10DoNotLeadAroundADeny(t *testing.T) {
 		})
 	}
 }
+
+// A consumer with AMQP 1.0 can also annotate a message of another protocol.
+func TestAnnotationsDoNotLeadAroundADeny(t *testing.T) {
+	b := memoryBroker(t, Options{})
+	user, admin := connect(t, b), connect(t, b)
+	admin.rights.UseACLs(new(acl.Table), nil)
+	admin.ok(admin.PlanCreateKafkaTopic("pay", 2, nil).Run())
+	admin.declare(QueueDeclare{Name: "plain"})
+	admin.declare(QueueDeclare{Name: "work", Args: table.Table{word("x-dead-letter-exchange", "amq.direct")}})
+	admin.ok(admin.BindQueue("pay-0", "amq.direct", "pay", nil))
+	_, e := b.ACLs("/").Create([]*acl.ACL{{
+		Resource: acl.Topic, Name: "pay", Pattern: acl.Literal, Principal: "User:guest", Host: "127.0.0.1", Operation: acl.Write, Permission: acl.Deny,
+	}})
+	admin.ok(e)
+	const cc, note = "\xa3\x04x-cc\xc0\x06\x01\xa1\x03pay", "\xa3\x06x-note\xa1\x03pay" // encoded entries of a map
+	for _, c := range []struct {
+		queue, annotations string
+		refused            bool
+	}{{"work", cc, true}, {"work", note, false}, {"plain", cc, false}} {
+		user.publish("", c.queue, "forged")
+		user.end()
+		var tag uint64
+		_, e := user.ch.Get(c.queue, false, func(d *Delivery, _ int) { tag = d.Tag })
+		user.ok(e)
+		e = user.ch.Annotate(tag, []byte(c.annotations), 1<<16)
+		if (e != nil) != c.refused || e != nil && e.Kind != AccessRefused {
+			t.Errorf("%q in %s: %v", c.annotations, c.queue, e)
+		}
+	}
+}

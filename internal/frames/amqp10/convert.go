@@ -207,7 +207,8 @@ func (m *Message) Update(p *table.Properties, now int64) {
 	for _, h := range brokerHeaders {
 		old, had := before.Get(h.header)
 		value, has := p.Headers.Get(h.header)
-		if had == has && (!has || table.Equal(old, value)) {
+		// The broker can only remove CC. Encoding it again would turn a binary into a routing key.
+		if had == has && (!has || h.header == headerCC || table.Equal(old, value)) {
 			continue
 		}
 		changed = append(changed, h.header, h.annotation)
@@ -228,10 +229,10 @@ func (m *Message) Update(p *table.Properties, now int64) {
 	}
 }
 
-// hideCC adds an empty annotation if the header CC is left in another place, such as the immutable
+// hideCC adds an empty annotation if a list named CC is left in another place, such as the immutable
 // application properties. Its keys would otherwise route the next dead letter.
 func (m *Message) hideCC() {
-	if _, left := m.AppendHeaders(nil).Get(headerCC); left {
+	if cc, _ := m.AppendHeaders(nil).Get(headerCC); len(cc.List) > 0 {
 		m.Annotations = append(appendSymbol(m.Annotations, AnnotationCC), codeList0)
 	}
 }
