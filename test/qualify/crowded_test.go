@@ -21,7 +21,9 @@ var (
 	without     = flag.String("without", "", "with -crowded, leave off these features, separated by commas")
 )
 
-const crowdedDiskMiB = 900
+// crowdedDiskMiB holds all that checkDiskUse allows, and leaves the trash its room. The disks then run
+// low only when a step fills them, which the checks of isolation rely on.
+const crowdedDiskMiB = 2048
 
 // features are what a round turns on or leaves off. Every round has quotas, rates and the trash.
 var features = []string{

@@ -157,6 +157,7 @@ func (a *archive) undoAndRead() {
 	r := a.round
 	r.healthy().call("DELETE", a.path("policies", a.queue), nil)
 	before := a.length()
+	shrinking := r.freeDisks != nil
 	kept, lost := 0, a.removed
 	if a.undo != nil {
 		kept = a.countInTrash()
@@ -167,15 +168,17 @@ func (a *archive) undoAndRead() {
 	if restored != a.removed-lost {
 		r.Errorf("report: %v has restored %d of %d messages, and reported %d as lost", a.undo, restored, a.removed, lost)
 	}
-	if restored < kept {
-		r.Errorf("loss: %v has restored only %d of the %d messages that the trash had", a.undo, restored, kept)
-	}
 	if lost > 0 && a.tenant == r.quiet && a.shortages == r.shortages {
 		r.Errorf("isolation: the quiet vhost has lost %d messages from its share of the trash", lost)
 	}
 	a.sink.excuse(a.removed - restored)
 	a.declare(a.queue, a.args)
 	r.load.readAll(nil, a.nodes, []reader{{a.sink, consumeAMQP(a.queue, a.sink)}})
+	// On a filled disk, other publishers can evict the oldest messages between the count and the restore.
+	// A restore begins with the oldest that are left, so an eviction after its first copy leaves a gap.
+	if restored < kept && (!shrinking || a.sink.hasGap()) {
+		r.Errorf("loss: %v has restored only %d of the %d messages that the trash had", a.undo, restored, kept)
+	}
 	r.healthy().call("DELETE", a.path("queues", a.queue), nil)
 }
 
