@@ -6,8 +6,10 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"os"
 	"runtime"
 	"strconv"
+	"sync"
 	"syscall"
 )
 
@@ -69,6 +71,7 @@ func probe(address string) error {
 	// A child that is forked meanwhile would keep the listener open until its exec. On some other
 	// systems, package net takes this lock itself.
 	if runtime.GOOS == "linux" {
+		finishPidfdCheck()
 		syscall.ForkLock.RLock()
 		defer syscall.ForkLock.RUnlock()
 	}
@@ -78,6 +81,14 @@ func probe(address string) error {
 	}
 	return l.Close()
 }
+
+// finishPidfdCheck lets package os test for pidfd support now. It does that at its first use of a
+// process, with a child that it forks without ForkLock.
+var finishPidfdCheck = sync.OnceFunc(func() {
+	if self, err := os.FindProcess(os.Getpid()); err == nil {
+		_ = self.Release() // cannot fail on Linux
+	}
+})
 
 // candidate returns the next port to try.
 var candidate = func() (int, error) { return first + rand.IntN(count), nil }
