@@ -171,19 +171,6 @@ func (s *sink) excuse(messages int) {
 	s.excused += messages
 }
 
-// hasGap reports whether the sink lacks a message that a source has sent after one that it has received.
-func (s *sink) hasGap() bool {
-	s.ledger.mu.Lock()
-	defer s.ledger.mu.Unlock()
-	for from, r := range s.received {
-		first := slices.Index(r.seen, true)
-		if first >= 0 && (len(r.seen) < len(from.fates) || slices.Contains(r.seen[first:], false)) {
-			return true
-		}
-	}
-	return false
-}
-
 // violate records a broken promise that the caller has found.
 func (l *ledger) violate(format string, args ...any) {
 	l.mu.Lock()

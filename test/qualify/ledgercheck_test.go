@@ -151,27 +151,3 @@ func TestLedgerFindsViolations(t *testing.T) {
 		}
 	}
 }
-
-func TestOnlyTheOldestMessagesCanBeMissingWithoutAGap(t *testing.T) {
-	for _, c := range []struct {
-		received []int // of one batch
-		gap      bool
-	}{
-		{nil, false},
-		{[]int{0, 1, 2, 3}, false},
-		{[]int{2, 3}, false},
-		{[]int{1, 3}, true},
-		{[]int{0, 1}, true},
-	} {
-		l := newLedger(1)
-		from := l.newSource("archived", false)
-		s := l.newSink("archive", anyOrder, from)
-		sent := from.batch()
-		for _, number := range c.received {
-			s.deliver(sent[number].body(), false)
-		}
-		if s.hasGap() != c.gap {
-			t.Errorf("%v: the gap is %t, want %t", c.received, !c.gap, c.gap)
-		}
-	}
-}

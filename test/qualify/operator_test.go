@@ -157,16 +157,20 @@ func (a *archive) undoAndRead() {
 	r := a.round
 	r.healthy().call("DELETE", a.path("policies", a.queue), nil)
 	before := a.length()
-	shrinking := r.freeDisks != nil
 	kept, lost := 0, a.removed
 	if a.undo != nil {
-		kept = a.countInTrash()
+		resume := r.pausePublishersOnFilledDisks()
+		kept = a.settledCountInTrash()
 		lost = a.restore()
+		resume()
 	}
 	restored := a.length() - before
 	r.note("  the trash had %d of %d messages of %s, and %d are restored", kept, a.removed, a.queue, restored)
 	if restored != a.removed-lost {
 		r.Errorf("report: %v has restored %d of %d messages, and reported %d as lost", a.undo, restored, a.removed, lost)
+	}
+	if restored < kept {
+		r.Errorf("loss: %v has restored only %d of the %d messages that the trash had", a.undo, restored, kept)
 	}
 	if lost > 0 && a.tenant == r.quiet && a.shortages == r.shortages {
 		r.Errorf("isolation: the quiet vhost has lost %d messages from its share of the trash", lost)
@@ -174,11 +178,6 @@ func (a *archive) undoAndRead() {
 	a.sink.excuse(a.removed - restored)
 	a.declare(a.queue, a.args)
 	r.load.readAll(nil, a.nodes, []reader{{a.sink, consumeAMQP(a.queue, a.sink)}})
-	// On a filled disk, other publishers can evict the oldest messages between the count and the restore.
-	// A restore begins with the oldest that are left, so an eviction after its first copy leaves a gap.
-	if restored < kept && (!shrinking || a.sink.hasGap()) {
-		r.Errorf("loss: %v has restored only %d of the %d messages that the trash had", a.undo, restored, kept)
-	}
 	r.healthy().call("DELETE", a.path("queues", a.queue), nil)
 }
 
@@ -210,6 +209,17 @@ func (a *archive) reportedLoss(undo brokertest.Result) int {
 
 // countInTrash returns the number of messages that the undo command selects.
 func (a *archive) countInTrash() int { return a.countSelected(a.undo[2:]...) }
+
+// settledCountInTrash counts until two results agree, because an eviction follows its cause with a delay.
+func (a *archive) settledCountInTrash() int {
+	count := -1
+	a.await("the trash has stopped evicting", func() error {
+		previous := count
+		count = a.countInTrash()
+		return expectCount(count, previous)
+	})
+	return count
+}
 
 // countSelected returns the number of messages that "trash list" finds with the arguments.
 func (a *archive) countSelected(args ...string) (messages int) {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"sync"
 	"syscall"
 
 	"github.com/eclipse/paho.golang/paho"
@@ -106,6 +107,18 @@ func (r *round) releaseDisks() {
 		r.freeDisks, r.disksFull = nil, false
 		r.endScarcity()
 	}
+}
+
+// pausePublishersOnFilledDisks keeps them from taking the space of the trash, which would rightly evict
+// messages that the caller has just counted. The pause also ends when the disks are freed.
+func (r *round) pausePublishersOnFilledDisks() (resume func()) {
+	if r.freeDisks == nil {
+		return func() {}
+	}
+	r.load.publishers.stop(r)
+	resume = sync.OnceFunc(func() { r.load.publishers.resume(r) })
+	r.freeDisks = sequence(r.freeDisks, resume)
+	return resume
 }
 
 // beginScarcity precedes a shortage that no vhost has caused, and that may therefore affect all.
