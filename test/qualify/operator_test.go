@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/firemq/firemq/internal/must"
 	"github.com/firemq/firemq/internal/quota"
@@ -210,13 +211,18 @@ func (a *archive) reportedLoss(undo brokertest.Result) int {
 // countInTrash returns the number of messages that the undo command selects.
 func (a *archive) countInTrash() int { return a.countSelected(a.undo[2:]...) }
 
-// settledCountInTrash counts until two results agree, because an eviction follows its cause with a delay.
+// settledCountInTrash waits for the evictions that earlier writes have caused.
 func (a *archive) settledCountInTrash() int {
-	count := -1
+	const evictionDelay = 500 * time.Millisecond // a node's report of its free space, and the trash's next sample
+	count, changed := a.countInTrash(), time.Now()
 	a.await("the trash has stopped evicting", func() error {
-		previous := count
-		count = a.countInTrash()
-		return expectCount(count, previous)
+		if latest := a.countInTrash(); latest != count {
+			count, changed = latest, time.Now()
+		}
+		if time.Since(changed) < evictionDelay {
+			return fmt.Errorf("its count has just become %d", count)
+		}
+		return nil
 	})
 	return count
 }
