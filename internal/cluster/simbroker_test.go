@@ -237,7 +237,11 @@ func (w *brokerRun) step() {
 func (w *brokerRun) verify() {
 	var err error
 	for range 100 {
-		w.s.round(w.s.checkpoint)
+		w.s.round(func(n *simNode) {
+			w.s.checkpoint(n)
+			// Only some ticks read the free space, and a figure from a full disk would end the lease.
+			n.limit.Store(newCapacity(n.core.applied.Membership, w.s.reachable(n), simUnit))
+		})
 		if err = w.promote(); err == nil {
 			defer w.retire()
 			w.s.must(w.await(func() error { return w.ledger.verify(w.client) }))
