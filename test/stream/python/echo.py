@@ -8,11 +8,16 @@ from rstream.recovery import RecoveryStrategy
 
 PORT, STREAM = int(sys.argv[1]), sys.argv[2]
 
+# Calls end by rstream's own timeouts. A call that is cancelled can leave a closed connection or a
+# publisher without handlers in use.
+TIMEOUT = 2
+rstream.constants.DEFAULT_REQUEST_TIMEOUT = TIMEOUT
+
 
 async def retry(operation):
     while True:
         try:
-            return await asyncio.wait_for(operation(), 2)
+            return await operation()
         except Exception as error:
             print(repr(error), file=sys.stderr)
             await asyncio.sleep(0.1)
@@ -23,7 +28,8 @@ class Prompt(RecoveryStrategy):
 
     async def recover(self, entity, stream, error, attempt, recovery_fun):
         async def once():
-            await entity.stream_exists(stream)
+            # Without on_close_event, a producer reuses its metadata connection even if it is closed.
+            await entity.stream_exists(stream, on_close_event=True)
             await entity.clean_list(stream)
             await recovery_fun()
 
@@ -36,7 +42,7 @@ async def main():
     consumer = rstream.Consumer("127.0.0.1", PORT, **options)
     await consumer.subscribe(STREAM, lambda body, _: print(body.decode(), flush=True))
     while line := await asyncio.to_thread(sys.stdin.readline):
-        await retry(lambda: producer.send_wait(STREAM, line.strip().encode()))
+        await retry(lambda: producer.send_wait(STREAM, line.strip().encode(), timeout=TIMEOUT))
 
 
 asyncio.run(main())
