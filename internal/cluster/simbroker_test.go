@@ -239,7 +239,8 @@ func (w *brokerRun) verify() {
 	for range 100 {
 		w.s.round(func(n *simNode) {
 			w.s.checkpoint(n)
-			// Only some ticks read the free space, and a figure from a full disk would end the lease.
+			// Only some ticks read the free space, and a stale value from when the disk was full
+			// would end the lease.
 			n.limit.Store(newCapacity(n.core.applied.Membership, w.s.reachable(n), simUnit))
 		})
 		if err = w.promote(); err == nil {

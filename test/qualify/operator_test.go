@@ -213,7 +213,8 @@ func (a *archive) countInTrash() int { return a.countSelected(a.undo[2:]...) }
 
 // settledCountInTrash waits for the evictions that earlier writes have caused.
 func (a *archive) settledCountInTrash() int {
-	const evictionDelay = 500 * time.Millisecond // a node's report of its free space, and the trash's next sample
+	// A node reports its free space within 250 ms, and the trash samples it within another 100 ms.
+	const evictionDelay = 500 * time.Millisecond
 	count, changed := a.countInTrash(), time.Now()
 	a.await("the trash has stopped evicting", func() error {
 		if latest := a.countInTrash(); latest != count {

@@ -7,11 +7,7 @@ import rstream
 from rstream.recovery import RecoveryStrategy
 
 PORT, STREAM = int(sys.argv[1]), sys.argv[2]
-
-# Calls end by rstream's own timeouts. A call that is cancelled can leave a closed connection or a
-# publisher without handlers in use.
 TIMEOUT = 2
-rstream.constants.DEFAULT_REQUEST_TIMEOUT = TIMEOUT
 
 
 async def retry(operation):
@@ -28,7 +24,7 @@ class Prompt(RecoveryStrategy):
 
     async def recover(self, entity, stream, error, attempt, recovery_fun):
         async def once():
-            # Without on_close_event, a producer reuses its metadata connection even if it is closed.
+            # Without on_close_event, a producer would reuse a closed metadata connection.
             await entity.stream_exists(stream, on_close_event=True)
             await entity.clean_list(stream)
             await recovery_fun()
@@ -41,6 +37,9 @@ async def main():
     producer = rstream.Producer("127.0.0.1", PORT, **options)
     consumer = rstream.Consumer("127.0.0.1", PORT, **options)
     await consumer.subscribe(STREAM, lambda body, _: print(body.decode(), flush=True))
+    # Rely on rstream's own timeouts. After a cancelled call, it can reuse a closed connection or a
+    # publisher that has no handlers.
+    rstream.constants.DEFAULT_REQUEST_TIMEOUT = TIMEOUT
     while line := await asyncio.to_thread(sys.stdin.readline):
         await retry(lambda: producer.send_wait(STREAM, line.strip().encode(), timeout=TIMEOUT))
 
