@@ -1,12 +1,18 @@
-"""The consumers of a deployment (see deployment_test.go): deployment.py ADDRESS TOPIC."""
+"""The consumers of a deployment (see deployment_test.go)."""
 
+import argparse
 import os
 import sys
 import threading
 
-from confluent_kafka import Consumer
+from confluent_kafka import Consumer, KafkaError
 
-ADDRESS, TOPIC = sys.argv[1:3]
+parser = argparse.ArgumentParser(description=__doc__)
+parser.add_argument("--allow-refused-joins", action="store_true")
+parser.add_argument("address")
+parser.add_argument("topic")
+OPTIONS, _ = parser.parse_known_args()
+ADDRESS, TOPIC = OPTIONS.address, OPTIONS.topic
 BASE = {"bootstrap.servers": ADDRESS, "group.id": TOPIC, "auto.offset.reset": "earliest"}
 CLASSIC = {"heartbeat.interval.ms": 200}
 PROTOCOLS = {
@@ -16,6 +22,19 @@ PROTOCOLS = {
 }
 
 
+def is_allowed(error):
+    """Apache Kafka refuses the waiting joins of a group that it converts to the consumer protocol.
+
+    librdkafka reports that as an error, and joins again.
+    """
+    return (
+        OPTIONS.allow_refused_joins
+        and error is not None
+        and error.code() == KafkaError.REBALANCE_IN_PROGRESS
+        and error.str().startswith("JoinGroup failed")
+    )
+
+
 def consume(name, protocol, stopping):
     client = f"{name}-{protocol}"
     static = {"group.instance.id": name} if name == "static" else {}
@@ -23,7 +42,7 @@ def consume(name, protocol, stopping):
     consumer.subscribe([TOPIC])
     while not stopping.is_set():
         message = consumer.poll(0.1)
-        if message is not None:
+        if message is not None and not is_allowed(message.error()):
             line = f"{client} {message.error() or message.value().decode()}\n"
             os.write(sys.stdout.fileno(), line.encode())  # one write, because threads share it
     consumer.close()
