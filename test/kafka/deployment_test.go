@@ -27,7 +27,7 @@ type deployer func(s *scene, output chan<- string) (command func(string))
 var deploymentScenarios = scenarios{
 	"java-eager":           rollingChange(deployJava, "eager"),
 	"java-cooperative":     rollingChange(deployJava, "cooperative"),
-	"librdkafka-eager":     rollingChange(deployLibrdkafka("--allow-refused-joins"), "eager"),
+	"librdkafka-eager":     rollingChange(deployLibrdkafka(), "eager"),
 	"franz-go-eager":       rollingChange(deployFranz, "eager"),
 	"franz-go-cooperative": rollingChange(deployFranz, "cooperative"),
 	"java-commit-sync":     commitSyncDuringRebalances,
@@ -35,8 +35,6 @@ var deploymentScenarios = scenarios{
 
 func TestInteropDeployments(t *testing.T) {
 	all := maps.Clone(deploymentScenarios)
-	// Unlike Apache Kafka, FireMQ completes the waiting joins of a group that it converts.
-	all["librdkafka-eager"] = rollingChange(deployLibrdkafka(), "eager")
 	// Apache Kafka refuses this change, because these assignments have user data.
 	all["librdkafka-cooperative"] = rollingChange(deployLibrdkafka(), "cooperative")
 	all.run(t, startFireMQ(t, quickHeartbeats).Addr("kafka"))

@@ -86,7 +86,11 @@ func TestInteropApacheKafka(t *testing.T) {
 	apart.run(t, k.Addr)
 	others.run(t, k.Addr)
 	interopScenarios.run(t, k.Addr)
-	deploymentScenarios.run(t, k.Addr)
+	// When Kafka converts a group to the consumer protocol, it fails the pending JoinGroup requests with
+	// REBALANCE_IN_PROGRESS. librdkafka reports that as an error, and joins again.
+	deployments := maps.Clone(deploymentScenarios)
+	deployments["librdkafka-eager"] = rollingChange(deployLibrdkafka("--allow-refused-joins"), "eager")
+	deployments.run(t, k.Addr)
 }
 
 // run starts all scenarios at once. They mostly wait for the clients' default intervals, and

@@ -11,7 +11,8 @@ parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("--allow-refused-joins", action="store_true")
 parser.add_argument("address")
 parser.add_argument("topic")
-OPTIONS, _ = parser.parse_known_args()
+parser.add_argument("session_millis", help="unused; runEcho passes it to every client")
+OPTIONS = parser.parse_args()
 ADDRESS, TOPIC = OPTIONS.address, OPTIONS.topic
 BASE = {"bootstrap.servers": ADDRESS, "group.id": TOPIC, "auto.offset.reset": "earliest"}
 CLASSIC = {"heartbeat.interval.ms": 200}
@@ -23,10 +24,7 @@ PROTOCOLS = {
 
 
 def is_allowed(error):
-    """Apache Kafka refuses the waiting joins of a group that it converts to the consumer protocol.
-
-    librdkafka reports that as an error, and joins again.
-    """
+    """Report whether --allow-refused-joins covers the error."""
     return (
         OPTIONS.allow_refused_joins
         and error is not None

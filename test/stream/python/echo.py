@@ -37,8 +37,8 @@ async def main():
     producer = rstream.Producer("127.0.0.1", PORT, **options)
     consumer = rstream.Consumer("127.0.0.1", PORT, **options)
     await consumer.subscribe(STREAM, lambda body, _: print(body.decode(), flush=True))
-    # Rely on rstream's own timeouts. After a cancelled call, it can reuse a closed connection or a
-    # publisher that has no handlers.
+    # Rely on rstream's own timeouts: after a cancelled call, rstream can reuse a closed connection
+    # or a publisher without handlers. The subscription above is not retried, and keeps the default.
     rstream.constants.DEFAULT_REQUEST_TIMEOUT = TIMEOUT
     while line := await asyncio.to_thread(sys.stdin.readline):
         await retry(lambda: producer.send_wait(STREAM, line.strip().encode(), timeout=TIMEOUT))

@@ -50,6 +50,22 @@ func TestUpgradeDuringACooperativeRevocation(t *testing.T) {
 	})
 }
 
+// Apache Kafka fails such a request, and librdkafka then reports an error to the application.
+func TestUpgradeCompletesAPendingJoin(t *testing.T) {
+	play(t, inMemory, func(s *scene) {
+		first, second := s.classicPair()
+		third, modern := s.reader("", "a").useClassic(true), s.reader("modern", "a")
+		s.equal("first join", third.beat(false), kafka.MemberIDRequired)
+		third.beat(false)
+		s.equal("pending join and group", []any{third.classic.responses != nil, s.summary()}, "[true [classic PreparingRebalance 3]]")
+		id := third.id
+		s.equal("heartbeat", modern.beat(false), 0)
+		s.equal("join", []any{third.beat(false), third.classic.joined != nil, third.id}, []any{0, true, id})
+		s.converge(10, first, second, third, modern)
+		s.equal("group", s.summary(), "[consumer Stable 4]")
+	})
+}
+
 func TestConversionsSurviveACrash(t *testing.T) {
 	play(t, onDisk, func(s *scene) {
 		first, second := s.classicPair()
