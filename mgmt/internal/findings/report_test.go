@@ -66,6 +66,19 @@ func watchedBroker(t *testing.T, o broker.Options) (*Source, *broker.Broker) {
 	return &Source{Broker: b, Node: "n", Sampler: stats.NewSampler(b)}, b
 }
 
+// manualClock is atomic, because the broker's goroutines read it while a test advances it.
+type manualClock struct{ millis atomic.Int64 }
+
+func newClock() *manualClock {
+	c := new(manualClock)
+	c.millis.Store(time.Now().UnixMilli())
+	return c
+}
+
+func (c *manualClock) advance(d time.Duration) { c.millis.Add(d.Milliseconds()) }
+
+func (c *manualClock) now() time.Time { return time.UnixMilli(c.millis.Load()) }
+
 // client is a connection without a socket. It keeps why it is not read, as an outbox does.
 type client struct {
 	sync.Mutex
@@ -266,32 +279,32 @@ func TestFindingOfCompaction(t *testing.T) {
 
 // TestFindingOfUnacked: a get that was not acknowledged for longer than RabbitMQ would wait.
 func TestFindingOfUnacked(t *testing.T) {
-	now := time.Now()
-	s, b := watchedBroker(t, broker.Options{Now: func() int64 { return now.UnixMilli() }})
+	clock := newClock()
+	s, b := watchedBroker(t, broker.Options{Now: clock.millis.Load})
 	p := newClient(t, b)
 	p.declare("q")
 	p.publish("q", 1)
 	if ok, e := p.ch.Get("q", false, func(*broker.Delivery, int) {}); !ok || e != nil {
 		t.Fatal(ok, e)
 	}
-	now = now.Add(29 * time.Minute)
-	if r := s.report([]string{"/"}, time.Minute, now); len(r.Findings) != 0 {
+	clock.advance(29 * time.Minute)
+	if r := s.report([]string{"/"}, time.Minute, clock.now()); len(r.Findings) != 0 {
 		t.Errorf("after 29 minutes: %+v", r)
 	}
-	now = now.Add(2 * time.Minute)
-	CheckFinding(t, s.report([]string{"/"}, time.Minute, now), "unacked-for-long", "q")
+	clock.advance(2 * time.Minute)
+	CheckFinding(t, s.report([]string{"/"}, time.Minute, clock.now()), "unacked-for-long", "q")
 }
 
 // TestFindingsOfRoutes: an exchange that leads nowhere, and one whose alternate exchange is not there.
 func TestFindingsOfRoutes(t *testing.T) {
-	now := time.Now()
-	s, b := watchedBroker(t, broker.Options{Now: func() int64 { return now.UnixMilli() }})
+	clock := newClock()
+	s, b := watchedBroker(t, broker.Options{Now: clock.millis.Load})
 	p := newClient(t, b)
 	alternate := table.Table{{Name: "alternate-exchange", Value: table.StringValue("other")}}
 	if e := p.c.DeclareExchange(&broker.ExchangeDeclare{Name: "x", Type: "fanout", Args: alternate}); e != nil {
 		t.Fatal(e)
 	}
-	CheckFinding(t, s.report([]string{"/"}, time.Minute, now), "alternate-exchange-missing", "x")
+	CheckFinding(t, s.report([]string{"/"}, time.Minute, clock.now()), "alternate-exchange-missing", "x")
 	publish := func(n int) {
 		for range n {
 			if e := p.ch.Publish(b.NewPublish(new(table.Properties), "x", "k", nil)); e != nil {
@@ -302,10 +315,10 @@ func TestFindingsOfRoutes(t *testing.T) {
 			t.Fatal(e)
 		}
 	}
-	s.Sampler.Sample(now.UnixMilli())
-	now = now.Add(61 * time.Second)
+	s.Sampler.Sample(clock.millis.Load())
+	clock.advance(61 * time.Second)
 	publish(3)
-	CheckFinding(t, s.report([]string{"/"}, time.Minute, now), "nothing-routed", "x")
+	CheckFinding(t, s.report([]string{"/"}, time.Minute, clock.now()), "nothing-routed", "x")
 	if e := p.c.DeclareExchange(&broker.ExchangeDeclare{Name: "other", Type: "fanout"}); e != nil {
 		t.Fatal(e)
 	}
@@ -314,7 +327,7 @@ func TestFindingsOfRoutes(t *testing.T) {
 		t.Fatal(e)
 	}
 	publish(1)
-	if r := s.report([]string{"/"}, time.Minute, now); len(r.Findings) != 0 {
+	if r := s.report([]string{"/"}, time.Minute, clock.now()); len(r.Findings) != 0 {
 		t.Errorf("by way of the alternate exchange: %+v", r)
 	}
 }
@@ -322,8 +335,8 @@ func TestFindingsOfRoutes(t *testing.T) {
 // TestFindingOfRedeliveries: a consumer that gives back what it gets, until it acknowledges one; not one that takes over
 // what another had.
 func TestFindingOfRedeliveries(t *testing.T) {
-	now := time.Now()
-	s, b := watchedBroker(t, broker.Options{Now: func() int64 { return now.UnixMilli() }})
+	clock := newClock()
+	s, b := watchedBroker(t, broker.Options{Now: clock.millis.Load})
 	p := newClient(t, b)
 	p.declare("q")
 	p.publish("q", 1)
@@ -332,9 +345,9 @@ func TestFindingOfRedeliveries(t *testing.T) {
 			t.Fatal(ok, e)
 		}
 	}
-	s.Sampler.Sample(now.UnixMilli())
+	s.Sampler.Sample(clock.millis.Load())
 	for range 26 {
-		now = now.Add(2 * time.Second)
+		clock.advance(2 * time.Second)
 		get()
 		if e := p.ch.Nack(0, true, true); e != nil {
 			t.Fatal(e)
@@ -346,7 +359,7 @@ func TestFindingOfRedeliveries(t *testing.T) {
 			t.Fatal(e)
 		}
 	}
-	CheckFinding(t, s.report([]string{"/"}, time.Minute, now), "redelivered-without-end", "q")
+	CheckFinding(t, s.report([]string{"/"}, time.Minute, clock.now()), "redelivered-without-end", "q")
 	get()
 	if e := p.ch.Ack(0, true); e != nil {
 		t.Fatal(e)
@@ -354,7 +367,7 @@ func TestFindingOfRedeliveries(t *testing.T) {
 	if e := p.ch.Settle(); e != nil {
 		t.Fatal(e)
 	}
-	if r := s.report([]string{"/"}, time.Minute, now); len(r.Findings) != 0 {
+	if r := s.report([]string{"/"}, time.Minute, clock.now()); len(r.Findings) != 0 {
 		t.Errorf("after an acknowledgement: %+v", r)
 	}
 
@@ -362,8 +375,8 @@ func TestFindingOfRedeliveries(t *testing.T) {
 	for range 30 {
 		p.publish("taken over", 1)
 	}
-	s.Sampler.Sample(now.UnixMilli())
-	now = now.Add(61 * time.Second)
+	s.Sampler.Sample(clock.millis.Load())
+	clock.advance(61 * time.Second)
 	for range 2 {
 		if e := p.ch.Nack(0, true, true); e != nil {
 			t.Fatal(e)
@@ -377,15 +390,15 @@ func TestFindingOfRedeliveries(t *testing.T) {
 			}
 		}
 	}
-	if r := s.report([]string{"/"}, time.Minute, now); len(r.Findings) != 0 {
+	if r := s.report([]string{"/"}, time.Minute, clock.now()); len(r.Findings) != 0 {
 		t.Errorf("taken over: %+v", r)
 	}
 }
 
 // TestReportOverTime looks at a broker whose clock is the test's.
 func TestReportOverTime(t *testing.T) {
-	now := time.Now()
-	s, b := watchedBroker(t, broker.Options{Now: func() int64 { return now.UnixMilli() }})
+	clock := newClock()
+	s, b := watchedBroker(t, broker.Options{Now: clock.millis.Load})
 	c, e := b.Administer("/")
 	if e != nil {
 		t.Fatal(e)
@@ -410,52 +423,52 @@ func TestReportOverTime(t *testing.T) {
 	}
 	codes := func() string {
 		var list []string
-		for _, f := range s.report([]string{"/"}, time.Minute, now).Findings {
+		for _, f := range s.report([]string{"/"}, time.Minute, clock.now()).Findings {
 			list = append(list, f.Severity+" "+f.Code)
 		}
 		return strings.Join(list, ", ")
 	}
 	publish(10)
-	s.Sampler.Sample(now.UnixMilli())
+	s.Sampler.Sample(clock.millis.Load())
 	if got := codes(); got != "" {
 		t.Errorf("at once: %s", got)
 	}
-	now = now.Add(50 * time.Second)
+	clock.advance(50 * time.Second)
 	publish(5)
 	if got := codes(); got != "" {
 		t.Errorf("after less than a minute: %s", got)
 	}
-	now = now.Add(11 * time.Second)
+	clock.advance(11 * time.Second)
 	if got := codes(); got != "warning queue-without-consumer" {
 		t.Errorf("after a minute: %s", got)
 	}
-	f := s.report([]string{"/"}, time.Minute, now).Findings[0]
+	f := s.report([]string{"/"}, time.Minute, clock.now()).Findings[0]
 	if want := "15 messages are waiting, the oldest for 61 seconds. It grew by 5 in 61 seconds."; f.Cause != want {
 		t.Errorf("cause %q, want %q", f.Cause, want)
 	}
 	s.Sampler.Reset()
-	now = now.Add(24 * time.Hour)
-	s.Sampler.Sample(now.UnixMilli())
+	clock.advance(24 * time.Hour)
+	s.Sampler.Sample(clock.millis.Load())
 	if got := codes(); got != "note messages-without-consumer" {
 		t.Errorf("after a day: %s", got)
 	}
 	s.Connections = 3
 	s.MaxConnections = 3
-	CheckFinding(t, s.report(nil, time.Minute, now), "connections-at-limit", "n")
+	CheckFinding(t, s.report(nil, time.Minute, clock.now()), "connections-at-limit", "n")
 	s.MaxConnections = 10
-	if r := s.report(nil, time.Minute, now); len(r.Findings) != 0 {
+	if r := s.report(nil, time.Minute, clock.now()); len(r.Findings) != 0 {
 		t.Errorf("below the limit: %+v", r)
 	}
 	s.Machine = stats.Machine{MemoryLimit: 1 << 40, DiskLimit: 1 << 60, MemoryAlarm: true, DiskAlarm: true}
 	if got := codes(); !strings.HasPrefix(got, "critical memory-alarm, critical disk-alarm, ") {
 		t.Errorf("with alarms: %s", got)
 	}
-	for _, f := range s.report([]string{"/"}, time.Minute, now).Findings[:1] { // nothing is short
+	for _, f := range s.report([]string{"/"}, time.Minute, clock.now()).Findings[:1] { // nothing is short
 		if !strings.HasSuffix(f.Cause, " The alarm was set manually or is about to clear.") {
 			t.Errorf("%s: %s", f.Code, f.Cause)
 		}
 	}
-	if got := s.report(nil, time.Minute, now); got.Status != api.Critical || slices.ContainsFunc(got.Findings, func(f ops.Finding) bool { return f.Kind != "node" }) {
+	if got := s.report(nil, time.Minute, clock.now()); got.Status != api.Critical || slices.ContainsFunc(got.Findings, func(f ops.Finding) bool { return f.Kind != "node" }) {
 		t.Errorf("without vhosts: %+v", got)
 	}
 }
