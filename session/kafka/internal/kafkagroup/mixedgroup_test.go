@@ -50,7 +50,8 @@ func TestUpgradeDuringACooperativeRevocation(t *testing.T) {
 	})
 }
 
-// Apache Kafka fails such a request, and librdkafka then reports an error to the application.
+// Apache Kafka fails a JoinGroup request that is pending during a conversion, and librdkafka then
+// reports an error to the application.
 func TestUpgradeCompletesAPendingJoin(t *testing.T) {
 	play(t, inMemory, func(s *scene) {
 		first, second := s.classicPair()
