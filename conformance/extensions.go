@@ -36,6 +36,18 @@ func expireAnywhere(s *scene) {
 	s.empty("q")
 }
 
+// longDelay keeps a message waiting until its scenario ends, so later messages must overtake it.
+// Two short delays cannot test that, because a slow driver changes their due order. The scenarios
+// therefore receive each message with a short delay before they publish the next.
+const longDelay = time.Hour
+
+// notBefore fails if a message has arrived before it was due.
+func (s *scene) notBefore(due time.Time, m *message) {
+	if early := time.Until(due); early > 0 {
+		s.failf("%q arrived %s before it was due", m.text(), early)
+	}
+}
+
 func delayedMessage(s *scene) {
 	s.connect()
 	s.do("declare_exchange", fields{"name": "later", "type": "x-delayed-message", "args": fields{"x-delayed-type": "topic"}})
@@ -46,46 +58,62 @@ func delayedMessage(s *scene) {
 		s.do("publish", fields{"exchange": exchange, "key": key, "body": body, "headers": fields{"x-delay": delay}})
 	}
 	sub := s.subscribe("q", nil)
-	begin := time.Now()
-	late("later", "a.b", "third", 2000)
-	late("", "q", "second", "100") // every exchange delays
-	late("later", "a.b", "first", -5)
+	late("", "q", "waits", longDelay.Milliseconds())
 	late("later", "b", "unbound", 1)
-	s.equal("x-delay of a message that is not delayed", s.next(sub, "first").Headers["x-delay"], -5)
-	s.equal("x-delay", s.next(sub, "second").Headers["x-delay"], -100)
-	third := s.next(sub, "third")
-	// A delay counts from the start of the millisecond in which the message arrives.
-	if took := time.Since(begin); took <= 2*time.Second-time.Millisecond {
-		s.failf("a message with a delay of 2 s came after %s", took)
+	late("later", "a.b", "not delayed", -5)
+	s.equal("x-delay of a message that is not delayed", s.next(sub, "not delayed").Headers["x-delay"], -5)
+
+	checkDelay := func(exchange, key string, header any, delay time.Duration) {
+		// A delay counts from the start of the millisecond in which the message arrives.
+		due := time.Now().Add(delay - time.Millisecond)
+		body := fmt.Sprint("after ", delay)
+		late(exchange, key, body, header)
+		m := s.next(sub, body)
+		s.notBefore(due, m)
+		s.equal("x-delay", m.Headers["x-delay"], -delay.Milliseconds())
 	}
-	s.equal("x-delay", third.Headers["x-delay"], -2000)
+	checkDelay("", "q", "100", 100*time.Millisecond) // every exchange delays
+	checkDelay("later", "a.b", 2000, 2*time.Second)
+
 	s.do("publish", fields{"key": "nobody", "headers": fields{"x-delay": 1}})
 	s.refused("publish", fields{"key": "nobody", "mandatory": true, "headers": fields{"x-delay": 60_000}}, "unroutable", 312, "")
-	late("", "q", "waits", 60_000)
 	s.equal("purged", s.do("purge_queue", fields{"name": "q"})["messages"], 1)
 }
 
 func delayedUntil(s *scene) {
 	s.connect()
 	s.queue("q", nil)
-	at := time.Now().Truncate(time.Second).Add(3 * time.Second)
 	until := func(body string, when any) {
 		s.do("publish", fields{"key": "q", "body": body, "headers": fields{"x-delay-until": when}})
 	}
-	until("last", at.UnixMilli())
-	until("first of the last", fmt.Sprint(at.UnixMilli()-500))
+	sub := s.subscribe("q", nil)
+	until("waits", time.Now().Add(longDelay).UnixMilli())
 	until("past", 1)
 	until("no time", "soon")
-	s.amqpPublish("q", "over AMQP", amqp.Table{"x-delay-until": at.Add(-time.Second)})
-	sub := s.subscribe("q", nil)
 	s.next(sub, "past")
 	s.next(sub, "no time")
-	s.equal("x-delay-until of AMQP", s.next(sub, "over AMQP").Headers["x-delay-until"], at.Unix()-1)
-	s.next(sub, "first of the last")
-	s.equal("x-delay-until", s.next(sub, "last").Headers["x-delay-until"], at.UnixMilli())
-	if early := time.Until(at); early > 0 {
-		s.failf("a message came %s before its time", early)
+
+	checkDue := func(body string, due time.Time, header any) {
+		m := s.next(sub, body)
+		s.notBefore(due, m)
+		s.equal("x-delay-until of "+body, m.Headers["x-delay-until"], header)
 	}
+	inHalfASecond := func() time.Time { return time.UnixMilli(time.Now().UnixMilli() + 500) }
+
+	due := inHalfASecond()
+	until("a number", due.UnixMilli())
+	checkDue("a number", due, due.UnixMilli())
+
+	due = inHalfASecond()
+	text := fmt.Sprint(due.UnixMilli())
+	until("a string", text)
+	checkDue("a string", due, text)
+
+	due = time.Unix(inHalfASecond().Unix()+1, 0) // an AMQP timestamp has whole seconds
+	s.amqpPublish("q", "an AMQP timestamp", amqp.Table{"x-delay-until": due})
+	checkDue("an AMQP timestamp", due, due.Unix())
+
+	s.equal("purged", s.do("purge_queue", fields{"name": "q"})["messages"], 1)
 }
 
 func deliveryLimit(s *scene) {

@@ -100,7 +100,7 @@ var rules = []rule{
 	{"clients", "test/quota", "Interop*"},
 
 	{"sdks", "test/compat", "Python* TypeScript* Documents"},
-	{"sdks", "test/conformance", "Go InteropPython TypeScript* BrokenDrivers Usage"},
+	{"sdks", "test/conformance", "Go InteropPython TypeScript* BrokenDrivers SlowDriver* Usage"},
 	{"more-sdks", "test/compat", "Rust* Package* *Example*"},
 	{"more-sdks", "test/conformance", "Rust Interop*"},
 
