@@ -158,6 +158,12 @@ class Driver:
         return {"message": describe(delivery)} if delivery else {"message": None, "cancelled": True}
 
 
+def write_reply(reply: Json) -> None:
+    # With PYTHONUNBUFFERED set, sys.stdout silently drops the rest of an interrupted write.
+    with open(sys.stdout.fileno(), "w", encoding="ascii", closefd=False) as out:
+        print(json.dumps(reply, default=to_base64), file=out)
+
+
 async def main() -> None:
     driver = Driver(sys.argv[1])
     while line := await asyncio.to_thread(sys.stdin.buffer.readline):
@@ -167,7 +173,7 @@ async def main() -> None:
             reply |= {"ok": True, "result": await driver.execute(fields.pop("op"), fields)}
         except firemq.FireError as e:
             reply |= {"ok": False, "error": {"kind": e.kind, "code": e.code, "message": str(e)}}
-        print(json.dumps(reply, default=to_base64), flush=True)
+        write_reply(reply)
     await driver.execute("close", {})
 
 
